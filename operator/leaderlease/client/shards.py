@@ -8,6 +8,7 @@ from typing import Final
 
 from leaderlease.client import callbacks
 from leaderlease.client.balancer import Balancer, BalancerClient
+from leaderlease.client.interruption import Interruption
 from leaderlease.client.lead import Lead
 from leaderlease.client.lease import Lease
 from leaderlease.client.setbacks import Setbacks, log_stray_cancellation
@@ -83,6 +84,10 @@ class Shards:
             self._error = error
         elif isinstance(error, Exception):
             logger.error("%s: another shard's work has failed", self._name, exc_info=error, extra=about(self._name))
+        if error is not None:
+            interruption = Interruption.by(error)
+            for lease in self._leases.values():
+                lease._interrupt(interruption)
         self._stopping.set()
         self._balancer.wake()
         for shard in self._leases:

@@ -221,7 +221,8 @@ async def test_work_that_gives_up_its_terms_gets_ever_fewer_and_one_warning(
     election = asyncio.create_task(leaderlease.elect(served, NAME, "alice", on_started=work, duration="3s"))
     await asyncio.sleep(120)
     assert 8 <= len(terms) <= 15
-    assert sum(f"{need_s:.3f} s" in message for message in caplog.messages) == 1
+    # Each release that waits also names the exception.
+    assert sum(f"{need_s:.3f} s" in message for message in caplog.messages if "check(need)" not in message) == 1
     await served.close()
     async with asyncio.timeout(0.1):
         with raises(ConnectionFailed, "client"):

@@ -378,6 +378,42 @@ def test_exit_waits_for_a_job_in_a_daemon_thread_but_not_for_a_stopped_loop(admi
     assert admin.get(name).holder is None
 
 
+@pytest.mark.parametrize(("need", "is_released"), [(0.5, True), (600, False)])
+def test_h23_exit_releases_only_if_little_of_the_checked_time_is_left(admin, name, need, is_released):
+    admin.declare(name, duration="1h")
+    run_program(admin, name, f"leader.start(); leader.only(lambda: leader.lease.check({need}))()")
+    assert (admin.get(name).holder is None) == is_released
+
+
+def test_exit_counts_the_wait_of_a_block_against_that_of_an_elector(admin, name):
+    """The clock moves only while a release waits. The Elector has 5 s left after the block has waited for 5 s."""
+    admin.declare(name, duration="1h")
+    admin.declare(f"{name}-block", duration="1h")
+    program = f"""
+        import logging
+        from leaderlease import blocking
+        from leaderlease.client import sdk
+        from leaderlease.client.core.clock import Instant
+
+        now_ms = 0
+        sdk.system_clock = lambda: (lambda: Instant(now_ms, now_ms), 500)
+
+        class Wait(logging.Handler):
+            def emit(self, record):
+                global now_ms
+                now_ms += 5_000 * ("waits up to" in record.getMessage())
+
+        logging.getLogger("leaderlease.lease").addHandler(Wait())
+        leader.start()
+        leader.only(lambda: leader.lease.check(10))()
+        with blocking.connect({admin.endpoint!r}) as client, client.lead("{name}-block", "alice") as lease:
+            lease.check(5)
+            raise SystemExit
+    """
+    run_program(admin, name, program)
+    assert [admin.get(one).holder is None for one in (f"{name}-block", name)] == [True, False]
+
+
 def test_forked_child_neither_runs_jobs_nor_releases_and_can_start_its_own_candidate(admin, name):
     program = """
         import os, sys

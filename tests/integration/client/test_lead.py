@@ -128,3 +128,21 @@ async def test_h23_every_kind_of_cancellation_waits_for_the_work_that_was_checke
         assert time.now_s - began_s == pytest.approx(1 if is_finished else 5, abs=0.001)
         assert release.successor == ("bob" if how == "step-down" else "")
         await asyncio.gather(task, return_exceptions=True)
+
+
+@pytest.mark.parametrize("form", ["lead", "acquire"])
+@pytest.mark.parametrize(("need", "waited_s"), [(8, 8), (9, 0)])
+async def test_h23_async_block_waits_at_an_exit_only_if_at_most_8_s_are_left(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, form: str, need: float, waited_s: float
+) -> None:
+    time = VirtualTime(monkeypatch)
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint) as client:
+        began_s = time.now_s
+        block = getattr(client, form)(NAME, "alice", duration="30s")
+        with contextlib.suppress(SystemExit):
+            async with block if form == "lead" else await block as lease:
+                lease.check(need)
+                raise SystemExit
+        assert time.now_s - began_s == pytest.approx(waited_s, abs=0.001)
+        assert (lease.is_released, lease.lost.is_set()) == (bool(waited_s), not waited_s)

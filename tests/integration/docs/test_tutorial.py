@@ -18,8 +18,8 @@ from support.waiting import PATIENCE_S, until
 
 PAGE = "tutorial.md"
 PROGRAMS = ROOT / "examples" / "python"
-NOT_SHOWN = re.compile(r"^bash: line \d+: +\d+ (Killed|Terminated)|cannot write: .*timed out")
-"""The shell's notices about its jobs, and a write that a busy disk has delayed."""
+NOT_SHOWN = re.compile(r"^bash: line \d+: +\d+ (Killed|Terminated)|cannot write: .*timed out|check\(need\)")
+"""The shell's notices about its jobs, a write that a busy disk has delayed, and the varying wait before a release."""
 
 
 class Terminal:

@@ -10,6 +10,7 @@ import atexit
 import contextlib
 import logging
 import os
+import sys
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import ContextVar
@@ -22,6 +23,7 @@ from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lease
 from leaderlease.client.election import Retries, campaign, is_temporary
+from leaderlease.client.interruption import Interruption
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.queries import Duration
 from leaderlease.client.setbacks import LOST_PAUSE_S
@@ -141,6 +143,12 @@ class Candidate:
             return
         self.is_closing = True
         self._is_exiting |= is_exiting
+        if (lease := self.lease) is not None:
+            # The application can call this from a ``finally``, or from its own handler of ``atexit``.
+            if is_exiting or not threading.main_thread().is_alive():
+                lease._inner._interrupt(Interruption.at_exit())
+            elif (error := sys.exception()) is not None:
+                lease._inner._interrupt(Interruption.by(error))
         call_on_loop(self._loop, self._closed.set)
         self._wake()
         here = threading.get_ident()
@@ -264,7 +272,7 @@ class Candidate:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(LOOP_CHECK_S):
                     await self._changed.wait()
-        # A cancelled call can leave a thread behind.
-        while (left_s := lease._end_checks()) > 0:  # noqa: ASYNC110
-            await asyncio.sleep(left_s)
-        await lease.release(lease.successor)
+        # Any earlier call may have raised an exception, and left a thread or a request behind.
+        lease._interrupt(Interruption("the Elector hands over"))
+        if await lease._wait_for_work():
+            await lease.release(lease.successor)

@@ -121,8 +121,9 @@ class Client(mixing.OfBlockingClient):
         """Return a context manager that waits for the lease on entry and releases it on exit.
 
         The body of the ``with`` block is never interrupted. If the lease is lost while the body runs, ``LeaseLost`` is
-        raised on exit. After an exception, the release waits for the time that ``Lease.check`` has allowed, but only
-        while another thread or a child process is alive, or gevent or eventlet is imported.
+        raised on exit. After an exception, the release waits for the time that ``Lease.check`` has allowed. After
+        ``SystemExit``, ``KeyboardInterrupt`` or ``GreenletExit``, it waits only if at most 8 s are left; otherwise the
+        lease expires. A permanent lock waits only while another thread or a child process may be alive.
 
         The result also decorates a function. Like every callback of this client, that function must be neither async
         nor a generator, and must not wrap one without running it. Otherwise ``ConfigError`` is raised.
@@ -150,7 +151,8 @@ class Client(mixing.OfBlockingClient):
 
         ``work`` is never interrupted. It must return promptly once ``lease.ending`` is set, because its shard is not
         released before that. Ctrl-C and :meth:`close` drain all shards. A second Ctrl-C stops waiting for the threads,
-        and lets their shards expire.
+        and lets their shards expire. If an exception ends the call, every shard is treated like a block of :meth:`lead`
+        that has raised it, even if its ``work`` returns.
         """
         from leaderlease.client.blocking.shards import ShardThreads
 
@@ -246,10 +248,11 @@ class Client(mixing.OfBlockingClient):
         work = self._inner.release(lease._inner, successor=successor, timeout=timeout)
         return self._end_lease(lease, work, is_kept=True) is not False
 
-    def _leave(self, lease: Lease, *, is_interrupted: bool) -> None:
+    def _leave(self, lease: Lease, error: BaseException | None) -> None:
         """Release a lease at the end of a block. See ``leaderlease.Lease._leave``."""
-        lease._inner._find_worker = partial(find_worker, threading.current_thread())
-        self._end_lease(lease, lease._inner._leave(is_interrupted=is_interrupted), is_kept=False)
+        if lease.duration is None:  # It cannot expire, so an exit during a needless wait would leave it held.
+            lease._inner._find_worker = partial(find_worker, threading.current_thread())
+        self._end_lease(lease, lease._inner._leave(error), is_kept=False)
 
     def _end_lease(self, lease: Lease, work: Coroutine[Any, Any, T], *, is_kept: bool) -> T | None:
         """Run a release, and give up the lease if it is interrupted. Return None if ``close`` has ended the lease."""

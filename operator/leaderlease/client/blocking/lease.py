@@ -38,7 +38,7 @@ class BlockingLeaseClient(Protocol):
     def release(self, lease: "Lease", *, successor: str = "") -> bool:
         """Release a lease. See ``leaderlease.Client.release``."""
 
-    def _leave(self, lease: "Lease", *, is_interrupted: bool) -> None:
+    def _leave(self, lease: "Lease", error: BaseException | None) -> None:
         """Release a lease at the end of a block."""
 
 
@@ -166,7 +166,7 @@ class Lease(OfBlockingClient):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if not elsewhere(self._process):
-            self._client._leave(self, is_interrupted=kind is not None)
+            self._client._leave(self, error)
 
     def _fork_safe_event(self, event: threading.Event) -> threading.Event:
         """Return ``event``, or an already set event if called in a forked child process.

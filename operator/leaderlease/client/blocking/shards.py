@@ -2,16 +2,19 @@
 
 import asyncio
 import contextlib
+import logging
 import threading
 from collections.abc import Callable
-from functools import partial
 
 from leaderlease.background.greenlets import start_thread
 from leaderlease.client import callbacks, sdk
 from leaderlease.client.blocking.call import SIGNAL_CHECK_S, Call
 from leaderlease.client.blocking.lease import BlockingLeaseClient, Lease
-from leaderlease.client.blocking.workers import find_worker
+from leaderlease.client.interruption import Interruption
 from leaderlease.client.lease import Lease as AsyncLease
+from leaderlease.log_fields import about
+
+logger = logging.getLogger("leaderlease.lease")
 
 
 class ShardThreads:
@@ -21,7 +24,8 @@ class ShardThreads:
         self._client = client
         self._inner = inner
         self._work = work
-        self._caller = threading.current_thread()
+        self._leases: dict[int, AsyncLease] = {}
+        self._interruption: Interruption | None = None
         self._threads: dict[int, threading.Thread] = {}
         self._error: BaseException | None = None
 
@@ -30,13 +34,20 @@ class ShardThreads:
         call = Call(loop, self._share(name, identity))
         try:
             call.wait()
-        except BaseException:
+        except BaseException as error:
             try:
+                self._interruption = Interruption.by(error)
+                for lease in self._leases.copy().values():
+                    lease._interrupt(self._interruption)
                 call.cancel()
                 call.wait()
             finally:
                 call.cancel()
             if self._error is None:
+                raise
+            if self._interruption.exit and isinstance(self._error, Exception):
+                # A caller that catches the failure and tries again must still exit.
+                logger.error("%s: the call has failed during an exit", name, exc_info=self._error, extra=about(name))
                 raise
         # Threads are left only if ``close`` has stopped waiting for them.
         for thread in self._threads.values():
@@ -58,6 +69,9 @@ class ShardThreads:
         lease = Lease(inner, self._client)
         # Set the events instead of cancelling this task, which must last as long as the thread.
         inner.on_change = lease._copy_events
+        self._leases[shard] = inner
+        if self._interruption:  # The caller's thread may not have seen this shard.
+            inner._interrupt(self._interruption)
 
         def work() -> None:
             failure = None
@@ -76,6 +90,5 @@ class ShardThreads:
             # The thread may still work, so a release would let two owners overlap (H23).
             self._inner.let_expire(inner)
             raise
-        inner._find_worker = partial(find_worker, self._caller, self._threads[shard])
         if failure is not None:
             raise failure

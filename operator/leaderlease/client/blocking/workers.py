@@ -1,4 +1,6 @@
-"""Finds what could still do the work that ``Lease.check`` has allowed, after an exception has ended a block (H23).
+"""Finds what could still work under a permanent lock, after an exception has ended its block (H23).
+
+It misses a request that is under way, and a process whose parent has exited. So a lease that can expire never uses it.
 
 Any other thread counts, even an idle one. Counting only the threads that the block has started would miss an existing
 pool. Counting only those that have called ``check`` would miss a job that was checked first, and then handed over.
@@ -15,11 +17,11 @@ from leaderlease.background.threads import OwnThread
 GREENLET_LIBRARIES: Final = ("gevent", "eventlet")
 
 
-def find_worker(*waiting: threading.Thread) -> str:
+def find_worker(waiting: threading.Thread) -> str:
     """Return what may still be working, as a clause for the log, or an empty string if nothing can be.
 
     Args:
-        waiting: The threads that do no work before the release.
+        waiting: The thread that does no work before the release.
     """
     for library in GREENLET_LIBRARIES:
         if library in sys.modules:
@@ -28,7 +30,7 @@ def find_worker(*waiting: threading.Thread) -> str:
     return _find_thread(waiting) or _find_child()
 
 
-def _find_thread(waiting: tuple[threading.Thread, ...]) -> str:
+def _find_thread(waiting: threading.Thread) -> str:
     # ``threading`` does not list the threads that ``_thread`` or an extension has started.
     unlisted = set(sys._current_frames())
     for thread in threading.enumerate():
@@ -36,7 +38,7 @@ def _find_thread(waiting: tuple[threading.Thread, ...]) -> str:
         # Only the main thread stays listed after its end. For others, ``is_alive`` is wrongly false after an
         # interrupted ``start`` or ``join``.
         has_ended = thread is threading.main_thread() and not thread.is_alive()
-        if not (has_ended or thread in waiting or isinstance(thread, OwnThread)):
+        if not (has_ended or thread is waiting or isinstance(thread, OwnThread)):
             return f"the thread {thread.name!r} is alive"
     return "a thread is alive that `threading` has not started" if unlisted else ""
 

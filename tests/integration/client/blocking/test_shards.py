@@ -6,12 +6,12 @@ import threading
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pytest
 
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
-from support.durations import LONG_LEASE
 from support.holder_fixtures import own_nodes
 from support.waiting import PATIENCE_S, until
 
@@ -26,13 +26,22 @@ def client(own_nodes: LocalQuorum) -> Iterator[blocking.Client]:
 
 def declare(client: blocking.Client, shards: int) -> str:
     name = f"shop/{uuid.uuid4()}"
-    client.declare(name, shards=shards, duration=LONG_LEASE)
+    client.declare(name, shards=shards, duration="1h")
     return name
 
 
 def is_held(client: blocking.Client, name: str) -> bool:
     info = client.get(name)
     return info is not None and info.holder is not None
+
+
+@contextmanager
+def exit_at_signal() -> Iterator[None]:
+    previous = signal.signal(signal.SIGUSR1, lambda *_: sys.exit())
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
 
 
 def test_candidates_share_shards_and_close_releases_them(own_nodes: LocalQuorum, client: blocking.Client) -> None:
@@ -94,6 +103,55 @@ def test_exit_of_the_work_reaches_the_caller_and_spares_the_client(client: block
     with pytest.raises(SystemExit):
         client.shards(name, "a", lambda shard, lease: sys.exit(3) if shard == 2 else lease.ending.wait())
     assert client.acquire(f"{name}/2", "b", timeout=PATIENCE_S).release()
+
+
+@pytest.mark.parametrize("cause", ["signal", "work"])
+def test_h23_exit_lets_all_shards_expire_however_their_work_ends(client: blocking.Client, cause: str) -> None:
+    name = declare(client, 3)
+    main = threading.get_ident()
+    leases = []
+    all_work = threading.Barrier(3)
+
+    def work(shard: int, lease: blocking.Lease) -> None:
+        leases.append(lease)
+        lease.check(need=30)
+        all_work.wait(PATIENCE_S)
+        if shard == 0 and cause == "work":
+            sys.exit()
+        if shard == 0:
+            signal.pthread_kill(main, signal.SIGUSR1)
+        lease.ending.wait(PATIENCE_S)
+        if shard == 1:
+            raise blocking.LeaseLost("the work gives up")
+
+    with exit_at_signal(), pytest.raises(SystemExit):
+        client.shards(name, "a", work)
+    assert [("expire" in lease.reason, is_held(client, lease.name)) for lease in leases] == [(True, True)] * 3
+
+
+def test_h23_exit_ends_the_wait_of_a_shard_whose_work_has_failed(
+    client: blocking.Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    name = declare(client, 1)
+    main = threading.get_ident()
+
+    def work(shard: int, lease: blocking.Lease) -> None:
+        lease.check(need=600)
+        raise ValueError("broken")
+
+    def interrupt() -> None:
+        try:
+            until("the shard waits", lambda: "check(need)" in caplog.text)
+        finally:
+            signal.pthread_kill(main, signal.SIGUSR1)
+
+    with exit_at_signal(), ThreadPoolExecutor() as pool:
+        interrupted = pool.submit(interrupt)
+        with pytest.raises(SystemExit):
+            client.shards(name, "a", work)
+    interrupted.result()
+    assert is_held(client, f"{name}/0")
+    assert "broken" in caplog.text
 
 
 def test_async_work_is_refused(client: blocking.Client) -> None:

@@ -1,4 +1,4 @@
-"""When a blocking block releases after an exception. Each case needs a process of its own, without pytest's threads."""
+"""When a blocking block releases after SIGTERM. Each case needs a process of its own, without pytest's threads."""
 
 import signal
 import sys
@@ -58,7 +58,6 @@ def work(lease):
         print("working", flush=True)
         while not lease.ending.wait(0.05):
             pass
-        raise SystemExit
     finally:
         if beside == "released":
             lease.release()
@@ -90,7 +89,7 @@ def interrupt(client: blocking.Client, tmp_path: Path) -> Iterator[Start]:
     """Send SIGTERM to a holder that has checked for 10 minutes. Return it, and a function that says if it holds."""
     program = Program("holder", tmp_path / "log")
 
-    def start(form: str, beside: str, duration: str = "1h") -> tuple[Program, Callable[[], bool]]:
+    def start(form: str, beside: str, duration: str) -> tuple[Program, Callable[[], bool]]:
         name = f"shop/{uuid.uuid4()}"
         is_key, is_shard = form == "key", form == "shards"
         client.declare(name, duration=duration, keys=is_key, shards=int(is_shard))
@@ -106,18 +105,27 @@ def interrupt(client: blocking.Client, tmp_path: Path) -> Iterator[Start]:
 
 
 @pytest.mark.parametrize(
+    "form", ["lead", "shards", *(pytest.param(one, marks=pytest.mark.slow) for one in ("acquire", "key", "elect"))]
+)
+def test_h23_sigterm_lets_a_lease_expire_even_if_no_thread_or_child_is_left(interrupt: Start, form: str) -> None:
+    program, is_held = interrupt(form, "nothing", "1h")
+    assert program.exit_code() == 0
+    assert (is_held(), program.output.count(WAITS)) == (True, 1)
+    names(program.output, "SystemExit", "lock delay")
+
+
+@pytest.mark.parametrize(
     ("form", "beside", "duration"),
     [
         ("lead", "nothing", "never"),
-        ("lead", "ended", "1h"),
+        ("lead", "ended", "never"),
+        ("elect", "nothing", "never"),
         ("lead", "released", "1h"),
-        ("elect", "nothing", "1h"),
-        ("shards", "nothing", "1h"),
-        pytest.param("acquire", "nothing", "1h", marks=pytest.mark.slow),
-        pytest.param("key", "nothing", "1h", marks=pytest.mark.slow),
+        ("shards", "released", "1h"),
+        pytest.param("acquire", "nothing", "never", marks=pytest.mark.slow),
     ],
 )
-def test_exception_releases_at_once_if_nothing_else_can_work(
+def test_sigterm_frees_a_released_lease_or_a_permanent_lock_without_workers_at_once(
     interrupt: Start, form: str, beside: str, duration: str
 ) -> None:
     program, is_held = interrupt(form, beside, duration)
@@ -130,13 +138,14 @@ def test_exception_releases_at_once_if_nothing_else_can_work(
     ("form", "beside"),
     [
         *(("lead", beside) for beside in ("thread", "joined", "unlisted", "child", "hidden", "gevent", "unknown")),
-        ("shards", "thread"),
         pytest.param("lead", "eventlet", marks=pytest.mark.slow),
         pytest.param("elect", "child", marks=pytest.mark.slow),
     ],
 )
-def test_h23_exception_waits_for_the_checked_time_beside_a_worker(interrupt: Start, form: str, beside: str) -> None:
-    program, is_held = interrupt(form, beside)
+def test_h23_permanent_lock_waits_for_the_checked_time_beside_a_worker(
+    interrupt: Start, form: str, beside: str
+) -> None:
+    program, is_held = interrupt(form, beside, "never")
     until("the program waits or exits", lambda: WAITS in program.output or not program.is_running)
     assert is_held()
     if beside in ("gevent", "eventlet", "unknown"):
