@@ -219,9 +219,9 @@ class Actor:
 
     def has_finished(self, nonce: str) -> bool:
         """Return whether this client neither wants, holds nor releases a lease with this nonce, or did when it died."""
-        cancelled = (nonce for _, _, nonce in self.core.campaigns.at_node.cancels)
-        return nonce not in {*self.core.campaigns.by_nonce, *self.core.exchange._releases, *cancelled} and (
-            nonce not in self.core.exchange.leftovers
+        core = self.core
+        return (
+            nonce not in {*core.campaigns.by_nonce, *core.exchange._releases} and nonce not in core.exchange.leftovers
         )
 
     def die(self, how: str) -> None:

@@ -310,5 +310,5 @@ def test_s5_releases_of_many_failed_attempts_are_repeated_a_few_at_a_time() -> N
     assert len(released) == count
 
 
-def test_s5_nonce_that_the_caller_has_chosen_is_never_released_again() -> None:
-    assert releases_after_giving_up(has_moved=True, is_supplied=True) == 1
+def test_s5_nonce_that_the_caller_has_chosen_is_not_released_when_its_request_is_given_up() -> None:
+    assert releases_after_giving_up(has_moved=True, is_supplied=True) == 0

@@ -436,7 +436,7 @@ class Client(mixing.OfBlockingClient):
         callbacks.check_blocking(on_lost=on_lost)
 
         async def ask() -> Lease | Denied:
-            answer = await ticket.redeem(request(), self._inner._abandon)
+            answer = await ticket.redeem(request(), self._inner._discard_grant)
             if isinstance(answer, Denied):
                 return answer
             lease = Lease(answer, self, on_lost, ticket)

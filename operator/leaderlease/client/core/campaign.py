@@ -111,8 +111,8 @@ class Campaign:
         early_step_down: The term and successor from a step-down request received before the grant was confirmed.
         may_be_granted: Whether a node may have granted the lease, or may yet grant it, without the client knowing.
         is_astray: Whether a request has ended with its connection, or at a node that could not decide it.
-        is_supplied: Whether the caller has chosen the nonce, so that it may hold the lease through another call.
-        is_inherited: Whether another process previously held the lease under this nonce.
+        is_supplied: Whether the caller has chosen the nonce. Another process may then hold the lease under it, or have
+            work under way, so only the application releases it (S5).
         is_listening: Whether the holder waits for a request to step down or a revocation, and so counts as a call.
         is_released: Whether the holder has released the lease.
         is_unready: Whether this candidate should be ranked behind all ready candidates.
@@ -132,7 +132,6 @@ class Campaign:
         "failures",
         "holder",
         "is_astray",
-        "is_inherited",
         "is_listening",
         "is_released",
         "is_supplied",
@@ -170,7 +169,7 @@ class Campaign:
         self.successor = ""
         self.early_step_down: tuple[int, str] | None = None
         self.failures = 0
-        self.may_be_granted = self.is_released = self.is_inherited = self.is_unready = self.is_listening = False
+        self.may_be_granted = self.is_released = self.is_unready = self.is_listening = False
         self.is_supplied = self.is_astray = False
         self.lock_delay_ms: int | None = None
         self.renew_deadline_ms = self.retry_period_ms = 0
@@ -253,7 +252,7 @@ class Campaign:
         if self.phase is Phase.ENDING:
             # The loss is final: the client never holds the lease again under this nonce (H18, H19).
             if self.belief is None:
-                # The lease is inherited. The other process counted from an earlier time, so its work ends sooner.
+                # The nonce is supplied. Another process counted from an earlier time, so its work ends sooner.
                 self.belief = Belief(grant.seq, now, _validity_ms(grant.duration_ms, self.rho_ppm))
             return (Do.DROP,)
         if self.phase is Phase.HELD:
@@ -327,14 +326,13 @@ class Campaign:
 
     def left_undecided(self) -> None:
         """Record that a request has ended without a decision, although its node may have proposed it (S5)."""
-        self.may_be_granted = self.may_be_granted or not self.is_supplied
+        self.may_be_granted = True
 
     # --- steps: calls from the application, and timers -------------------------------------------------------
 
     def cancelled(self) -> tuple[Do, ...]:
-        """Cancel a pending acquire request. A lease inherited from another process is left to expire instead."""
-        if self.is_inherited and self.phase in (Phase.WANTED, Phase.HELD):
-            # Work that the other process has started may still be running.
+        """Cancel a pending acquire request. What a supplied nonce holds or wins is left to expire instead."""
+        if self.is_supplied and self.phase in (Phase.WANTED, Phase.HELD):
             self.phase = Phase.ENDING
             self.retry = None
             return (Do.DROP,)
@@ -407,12 +405,11 @@ class Campaign:
     def _end(self) -> tuple[Do, ...]:
         """Stop trying to acquire the lease.
 
-        If a node may already have granted the lease, request its release, unless the lease was inherited from another
-        process.
+        If a node may already have granted the lease, request its release, unless the caller has supplied the nonce.
         """
         self.phase = Phase.ENDED
         self.retry = None
-        return (Do.RELEASE,) if self.may_be_granted and not self.is_inherited else ()
+        return (Do.RELEASE,) if self.may_be_granted and not self.is_supplied else ()
 
     def _schedule_retry(self, now: Instant) -> tuple[Do, ...]:
         self.retry = (now, pause_ms(self.failures, RETRY_MAX_MS))

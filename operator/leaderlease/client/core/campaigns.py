@@ -48,8 +48,6 @@ class AtNode:
     """Held leases that have not yet been requested from this node."""
     moving: set[int] = field(default_factory=set)
     """The pending requests that move held leases to this node."""
-    cancels: deque[tuple[int, str, str]] = field(default_factory=deque)
-    """Cancellations that the node may not have read yet, as (preceding sequence number, lease name, nonce)."""
 
     def is_unasked(self, campaign: Campaign) -> bool:
         """Return whether a held lease still has to be requested from this node."""
@@ -140,14 +138,20 @@ class Campaigns:
     def abandon(self, campaign: Campaign, now: Instant) -> None:
         """Stop trying to acquire a lease.
 
-        If the lease is granted anyway, it is released immediately, unless it was inherited from another process. So
-        the nonce of a cancelled request is never reused (S5).
+        If the lease is granted anyway, it is released immediately, unless the caller has supplied the nonce. So the
+        nonce of a cancelled request is never reused (S5).
         """
         if steps := campaign.cancelled():
             self._cancelled[campaign.holder.nonce] = None
             if len(self._cancelled) > CANCELLED_MAX:
-                del self._cancelled[next(iter(self._cancelled))]
+                self._forget_cancelled(next(iter(self._cancelled)), now)
             self._carry_out(campaign, steps, now)
+
+    def _forget_cancelled(self, nonce: str, now: Instant) -> None:
+        del self._cancelled[nonce]
+        # The campaign of a supplied nonce stays, to let a late grant expire. Nothing else ends it if none comes.
+        if (campaign := self.by_nonce.get(nonce)) is not None and campaign.due_ms(now) == float("inf"):
+            del self.by_nonce[nonce]
 
     def release(self, campaign: Campaign, successor: str, now: Instant) -> Request | None:
         """Mark the lease invalid locally, then send a release request that is retried across reconnects.
@@ -200,7 +204,7 @@ class Campaigns:
     def owns_nonce(self, nonce: str, now: Instant) -> bool:
         """Return whether ``nonce`` identifies a lease that this session holds, or a lost lease that has not expired."""
         campaign = self.by_nonce.get(nonce)
-        if campaign is None or campaign.phase is Phase.WANTED:
+        if campaign is None or not campaign.term or nonce in self._cancelled:
             return False
         return campaign.phase is Phase.HELD or campaign.due_ms(now) > 0
 
@@ -238,13 +242,11 @@ class Campaigns:
                 self.send_acquire(campaign, now)
                 at_node.moving.add(campaign.request)
 
-    def disconnected(self, now: Instant) -> None:
-        """Forget what was asked of the node. It may not have read a cancellation, so release those nonces (S5)."""
-        closed, self.at_node = self.at_node, AtNode()
+    def disconnected(self) -> None:
+        """Forget what was asked of the node."""
+        self.at_node = AtNode()
         for campaign in self.by_nonce.values():
             campaign.disconnected()
-        for _, name, nonce in closed.cancels:
-            self._exchange.release_at_node(name, nonce, now)
 
     # --- messages from the node, and timers ------------------------------------------------------------------
 
@@ -351,8 +353,7 @@ class Campaigns:
             match do:
                 case Do.ASK if self._exchange.is_ready:
                     self.send_acquire(campaign, now)
-                case Do.CANCEL if campaign.request:
-                    self.at_node.cancels.append((self._keepalives.last, name, nonce))
+                case Do.CANCEL:
                     self._leave(campaign, is_final=True)
                 case Do.RELEASE:
                     self._release_given_up(campaign, now)
@@ -385,7 +386,7 @@ class Campaigns:
     def _release_given_up(self, campaign: Campaign, now: Instant) -> None:
         """Release a nonce that the client has given up, and that a node may have proposed (S5)."""
         nonce = campaign.holder.nonce
-        if campaign.term or campaign.is_supplied:
+        if campaign.term:
             self._exchange.release_at_node(campaign.name, nonce, now)
         else:
             self._exchange.release_unseen(campaign.name, nonce, now, is_astray=campaign.is_astray)

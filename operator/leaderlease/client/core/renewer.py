@@ -171,8 +171,6 @@ class Renewer:
         if message.asks:
             self.keep_alive(now)
         self._keepalives.answered(message.seq)
-        while at_node.cancels and at_node.cancels[0][0] < message.seq:
-            at_node.cancels.popleft()
         basis = self._keepalives.basis(message.seq)
         if basis is None:
             return True
@@ -206,11 +204,11 @@ class Renewer:
     def _confirmed_nonces(self, message: wire.KeptAlive, now: Instant) -> list[str] | None:
         """Return the nonces of the leases that a keepalive response confirms, or None if one of them is unknown."""
         tenures = self._campaigns.at_node.tenures
+        tenures.is_vouching = message.mark is not None
         if message.mark is None:
             # An older node reports only a change counter (the ordinal).
             tenures.forget_changes()
             return tenures.up_to(message.ordinal)
-        tenures.is_vouching = True
         if message.seq < self._counted_seq or not message.ordinal:
             return []
         self._counted_seq = message.seq

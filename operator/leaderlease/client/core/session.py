@@ -150,6 +150,8 @@ class SessionCore:
         self._known = remembered(hello, self._known)
         exchange.hello = hello
         exchange.is_ready = self.is_greeted = True
+        # Only a node of level 0 may need a release to stop renewing a lost lease, which would skip the lock delay.
+        self.campaigns.at_node.tenures.is_vouching = hello.level > 0
         can_resume = hello.level >= wire.RESUME_LEVEL
         # An older node cannot say whether it reaches a majority.
         self.calls.may_move = not self.is_pinned and can_resume
@@ -168,7 +170,7 @@ class SessionCore:
         exchange.is_open = exchange.is_ready = False
         exchange.reason = reason
         exchange.outgoing.clear()
-        self.campaigns.disconnected(now)
+        self.campaigns.disconnected()
         self.calls.disconnected()
         exchange.interrupt(now)
 

@@ -33,7 +33,7 @@ MUTANTS = (
     Mutant("a cancelled request releases nothing", "S5", "Campaign.cancelled",
            "self.left_undecided()", "pass",
            ("test_s5_waiter_that_times_out_releases_its_nonce_although_its_node_fails_afterwards",)),
-    Mutant("a failed attempt releases a nonce that its caller has supplied", "S5 H23", "Campaign.left_undecided",
+    Mutant("a failed attempt releases a nonce that its caller has supplied", "S5 H23", "Campaign._end",
            "not self.is_supplied", "True",
            ("test_s5_failed_attempt_with_a_supplied_nonce_leaves_its_holder_alone",)),
     Mutant("a release leaves the request of its nonce at another node", "S5", "Releases._release.on_first_read",

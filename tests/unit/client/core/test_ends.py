@@ -9,6 +9,7 @@ from leaderlease.client.core.events import Lapsed, Replied
 from leaderlease.errors import ConfigError
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
+from support.fakenode import HELLO
 from support.session import of
 from support.vouching import World, granted, lost
 
@@ -119,17 +120,38 @@ def test_r6_h35_client_sends_a_release_if_an_acquire_is_denied_after_a_reconnect
 
 
 def test_r6_h35_client_sends_a_release_on_reconnect_if_its_cancellation_may_have_been_lost(world: World) -> None:
-    """A reply to a later message confirms that the node has read the cancellation. The caller chose these nonces."""
-    first, _ = world.want("a")
-    first.is_supplied = True
-    world.core.campaigns.abandon(first, world.now)
-    world.core.exchange.outgoing.clear()
-    world.hear(world.node.kept(world.keepalive(10_000)))
-    second, _ = world.want("b")
-    second.is_supplied = True
-    world.core.campaigns.abandon(second, world.now)
+    campaign, _ = world.want("a")
+    world.core.campaigns.abandon(campaign, world.now)
     world.core.close("cut", world.now)
-    assert released(world.connect()) == ["b" * 32]
+    assert released(world.connect()) == [A]
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["granted before the expiry", "granted after the expiry"])
+def test_h23_lost_lease_is_not_released_at_a_node_that_has_answered_no_keepalive_yet(
+    world: World, is_late: bool
+) -> None:
+    """The client must not take that node for one of 0.1.0, because the release would skip the lock delay."""
+    campaign = world.win("a")
+    world.core.close("cut", world.now)
+    world.core.open(world.now)
+    (asked,) = of(world.hear(HELLO), wire.AcquireRequest)
+    world.core.campaigns.drop(campaign, world.now)
+    sent = world.sent()
+    for grant_comes in (not is_late, is_late):
+        sent += world.hear(granted(world.node, asked)) if grant_comes else world.after(campaign.due_ms(world.now))
+    assert (campaign.phase, released(sent)) == (Phase.ENDED, [])
+
+
+def test_cancelled_requests_with_supplied_nonces_do_not_use_up_the_leases_of_a_client(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leaderlease.client.core.campaigns.CANCELLED_MAX", 1)
+    for letter in "abc":
+        campaign, _ = world.want(letter)
+        campaign.is_supplied = True
+        world.core.campaigns.abandon(campaign, world.now)
+        world.sent()
+    assert list(world.core.campaigns.by_nonce) == ["c" * 32]
 
 
 def test_r6_h35_release_request_is_sent_without_waiting_for_handshake_reply(world: World) -> None:

@@ -336,7 +336,7 @@ def test_h23_lease_inherited_from_previous_process_is_not_released_before_expiry
     """
     world.core.campaigns._rho_ppm = rho_ppm = RHO_PPM_WITHOUT_RAW_CLOCK
     campaign, _ = world.ask()
-    campaign.is_inherited = True
+    campaign.is_supplied = True
     world.cut()
     (asked,) = of(world.connect(), wire.AcquireRequest)
     if grant == "before":
@@ -356,7 +356,7 @@ def test_h23_client_does_not_release_an_inherited_lease_if_its_acquire_is_reject
     If it had generated the nonce itself, it would release the lease in case the previous node had granted it.
     """
     campaign, _ = world.ask()
-    campaign.is_inherited = True
+    campaign.is_supplied = True
     world.cut()
     (asked,) = of(world.connect(), wire.AcquireRequest)
     assert world.hear(wire.Failed(asked.request, "refused", "not admitted")) == []
