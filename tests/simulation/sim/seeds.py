@@ -97,4 +97,7 @@ FOUND = {
     113976707676: "a request that its client had left behind won a permanent lock after that nonce had released it "
     "(rules/test_missed_terms.py)",
     7029: "false alarm: a read in transition named the successor of a permanent lock, whose transfer was half written",
+    403: "a lost lease was released at a node that had answered no keepalive yet, which skips the lock delay "
+    "(client/core/test_ends.py::test_h23_lost_lease_is_not_released_at_a_node_that_has_answered_no_keepalive_yet)",
+    596: "false alarm: after the faults, the network was too slow for a lease of 100 ms with a clock error of 10 %",
 }

@@ -18,6 +18,7 @@ from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
 from leaderlease.client.core.requests import Request
 from leaderlease.errors import CorruptRecord
 from leaderlease.node.engine.lease.step import RECHECK_MS
+from leaderlease.paxos.lease import validity_ms
 from leaderlease.paxos.membership import Member
 from leaderlease.storage.base import Boot
 from leaderlease.wire import session as wire
@@ -61,7 +62,7 @@ LOOK_MS = 500.0
 RESTART_MS = 500.0
 """The delay before a node that failed to start tries again."""
 HEALED_LATENCY_SHARE = 30
-"""The minimum ratio of the shortest lease to the typical latency after the faults. A slow network is also a fault."""
+"""The minimum ratio of the shortest validity to the typical latency after the faults. A slow network is a fault."""
 OPERATIONS_MAX = 10_000
 """The maximum number of operations per lease that are checked for linearizability."""
 
@@ -252,7 +253,8 @@ class World:
         weather = self.network.weather
         weather.loss = weather.doubled = weather.spike = 0.0
         durations_ms = [lease.duration_ms for lease in self.plan.leases if lease.duration_ms is not None]
-        weather.latency_ms = min(weather.latency_ms, min(durations_ms, default=1_000) / HEALED_LATENCY_SHARE)
+        shortest_ms = validity_ms(min(durations_ms, default=1_000), self.plan.rho_ppm)
+        weather.latency_ms = min(weather.latency_ms, shortest_ms / HEALED_LATENCY_SHARE)
         self.network.hosts_down.clear()
         for platter in self.platters.values():
             platter.fsync_ms = min(platter.fsync_ms, 2.0)
