@@ -2,8 +2,9 @@
 
 import math
 import sys
+import time
 import traceback
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Self
 
 EXIT_WAIT_MAX_S: Final = 8.0
@@ -16,9 +17,11 @@ class Exit:
 
     Attributes:
         left_s: How long the remaining blocks may wait.
+        seen_s: When the exit began or last ended a wait, by ``time.monotonic``.
     """
 
     left_s: float = EXIT_WAIT_MAX_S
+    seen_s: float = field(default_factory=time.monotonic)
 
 
 _latest = Exit()
@@ -32,32 +35,51 @@ class Interruption:
         cause: A noun phrase for the log.
         exit: The exit that is under way, if any.
         limit_s: The longest wait. A lease that would need a longer one expires.
+        logged: The kinds of warning that were given. All shards of a call share one interruption.
     """
 
     def __init__(self, cause: str, ending: Exit | None = None) -> None:
         self.cause = cause
         self.exit = ending
         self.limit_s = math.inf if ending is None else ending.left_s
+        self.logged: set[str] = set()
 
     @classmethod
-    def by(cls, error: BaseException) -> Self:
+    def by(cls, error: BaseException, *, of_shards: bool = False) -> Self:
         """Return the interruption by an exception."""
-        return cls("".join(traceback.format_exception_only(error)).strip(), _find_exit(error))
+        global _latest
+        cause = "".join(traceback.format_exception_only(error)).strip()
+        ending = None
+        if (found := _find_exit(error)) is not None:
+            # The exception carries it, so a program that survives Ctrl-C has the whole time again at the next one.
+            ending = _latest = vars(found).setdefault("_leaderlease_exit", Exit())
+            if found is not error:
+                cause += f", during {type(found).__name__}"
+        return cls(cause + (", which ends all shards of the call" if of_shards else ""), ending)
 
     @classmethod
     def at_exit(cls) -> Self:
         """Return the interruption by the end of the program."""
+        global _latest
+        if time.monotonic() - _latest.seen_s > EXIT_WAIT_MAX_S:  # The program has survived that one.
+            _latest = Exit()
         return cls("the program exits", _latest)
 
     def count_wait(self, waited_s: float) -> None:
         """Shorten the waits that follow in the same exit. Concurrent waits count once."""
         if self.exit is not None:
             self.exit.left_s = min(self.exit.left_s, self.limit_s - waited_s)
+            self.exit.seen_s = time.monotonic()
+
+    def is_news(self, kind: str) -> bool:
+        """Return True the first time that a kind of warning is due."""
+        is_first = kind not in self.logged
+        self.logged.add(kind)
+        return is_first
 
 
-def _find_exit(error: BaseException) -> Exit | None:
+def _find_exit(error: BaseException) -> BaseException | None:
     """Return the exit that an exception stands for. A group can contain it, and a failed cleanup can replace it."""
-    global _latest
     kinds = (SystemExit, KeyboardInterrupt, getattr(sys.modules.get("greenlet"), "GreenletExit", SystemExit))
     found = None
     errors, seen = [error], set()
@@ -71,9 +93,4 @@ def _find_exit(error: BaseException) -> Exit | None:
             errors.append(error.__context__)
         if isinstance(error, BaseExceptionGroup):
             errors += error.exceptions
-    if found is None:
-        return None
-    # The exception carries it, so a program that survives Ctrl-C has the whole time again at the next one.
-    ending: Exit = vars(found).setdefault("_leaderlease_exit", Exit())
-    _latest = ending
-    return ending
+    return found

@@ -85,7 +85,7 @@ class Shards:
         elif isinstance(error, Exception):
             logger.error("%s: another shard's work has failed", self._name, exc_info=error, extra=about(self._name))
         if error is not None:
-            interruption = Interruption.by(error)
+            interruption = Interruption.by(error, of_shards=True)
             for lease in self._leases.values():
                 lease._interrupt(interruption)
         self._stopping.set()

@@ -17,6 +17,7 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Self, TypedDict, TypeVar, Unpack
 
+from leaderlease.background.threads import call_on_loop
 from leaderlease.background.worker import Worker
 from leaderlease.client import callbacks, mixing, sdk
 from leaderlease.client.arguments import Seconds
@@ -265,8 +266,8 @@ class Client(mixing.OfBlockingClient):
         except LeaderLeaseError:
             raise
         except BaseException:
-            if lease._ticket is not None:
-                lease._ticket.void()
+            if (loop := self._loop) is not None:
+                call_on_loop(loop, partial(self._inner._abandon, lease._inner))
             raise
 
     def let_expire(self, lease: Lease) -> None:

@@ -36,7 +36,7 @@ class ShardThreads:
             call.wait()
         except BaseException as error:
             try:
-                self._interruption = Interruption.by(error)
+                self._interruption = Interruption.by(error, of_shards=True)
                 for lease in self._leases.copy().values():
                     lease._interrupt(self._interruption)
                 call.cancel()

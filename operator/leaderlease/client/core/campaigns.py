@@ -121,7 +121,7 @@ class Campaigns:
         # A repeat of an earlier release could end the new term.
         is_released = self._exchange.finish_release(nonce)
         if nonce in self._cancelled:
-            raise ConfigError(f"nonce {nonce!r} was cancelled and cannot be reused; use a new nonce")
+            raise ConfigError(f"nonce {nonce!r} was cancelled or timed out, and cannot be reused; use a new nonce")
         if nonce in self.by_nonce or not is_released:
             raise ConfigError(f"nonce {nonce!r} is already in use in this session; use a new nonce for each campaign")
         if len(self.by_nonce) >= LEASES_MAX:

@@ -10,6 +10,7 @@ import gevent
 import pytest
 
 from leaderlease import Elector, blocking
+from leaderlease.client.interruption import EXIT_WAIT_MAX_S, Interruption
 from support.fakenode import FakeNode, FakeQuorum
 from support.refusals import names
 from support.virtual_time import StoppedClock
@@ -133,6 +134,7 @@ async def test_h23_exit_with_more_than_8_s_left_lets_the_lease_expire(
     assert quorum.lease(NAME).holder is not None
     [warning] = await until_async(holder.warnings)
     names(warning, NAME, type(error).__name__, "3600 s", "lock delay")
+    assert kind != "cleanup" or "SystemExit" in warning
 
 
 async def test_exit_without_a_checked_time_releases_at_once(holder: Holder) -> None:
@@ -169,6 +171,35 @@ async def test_h23_block_that_is_never_left_lets_its_lease_expire_and_says_so(
     await until_async(lease.lost.is_set)
     names((await until_async(holder.warnings))[0], NAME, "lock delay")
     assert quorum.lease(NAME).holder is not None
+
+
+@pytest.mark.parametrize("duration", ["1h", "never"])
+async def test_interrupted_wait_treats_a_lease_with_a_supplied_nonce_like_any_other(
+    holder: Holder, quorum: FakeQuorum, clock: StoppedClock, monkeypatch: pytest.MonkeyPatch, duration: str
+) -> None:
+    lease = await asyncio.to_thread(holder.client.acquire, NAME, "alice", duration=duration, nonce="a" * 32)
+    lease.check(0.01)
+
+    def interrupted(work: Any, *, is_kept: bool) -> None:
+        work.close()
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt), lease:
+        patch.setattr(holder.client, "_call", interrupted)
+    if duration == "never":
+        clock.now_s += 1
+        await until_async(lambda: quorum.lease(NAME).holder is None)
+    else:
+        await until_async(lease.ending.is_set)
+        assert quorum.lease(NAME).holder is not None
+
+
+def test_exit_that_the_program_has_survived_does_not_shorten_its_last_one() -> None:
+    survived = Interruption.by(KeyboardInterrupt())
+    survived.count_wait(7)
+    assert Interruption.at_exit().limit_s == EXIT_WAIT_MAX_S - 7
+    survived.exit.seen_s -= EXIT_WAIT_MAX_S + 1
+    assert Interruption.at_exit().limit_s == EXIT_WAIT_MAX_S
 
 
 @pytest.fixture

@@ -106,7 +106,9 @@ def test_exit_of_the_work_reaches_the_caller_and_spares_the_client(client: block
 
 
 @pytest.mark.parametrize("cause", ["signal", "work"])
-def test_h23_exit_lets_all_shards_expire_however_their_work_ends(client: blocking.Client, cause: str) -> None:
+def test_h23_exit_lets_all_shards_expire_however_their_work_ends(
+    client: blocking.Client, cause: str, caplog: pytest.LogCaptureFixture
+) -> None:
     name = declare(client, 3)
     main = threading.get_ident()
     leases = []
@@ -127,6 +129,8 @@ def test_h23_exit_lets_all_shards_expire_however_their_work_ends(client: blockin
     with exit_at_signal(), pytest.raises(SystemExit):
         client.shards(name, "a", work)
     assert [("expire" in lease.reason, is_held(client, lease.name)) for lease in leases] == [(True, True)] * 3
+    until("the warning is logged", lambda: "all shards" in caplog.text)
+    assert caplog.text.count("check(need)") == 1
 
 
 def test_h23_exit_ends_the_wait_of_a_shard_whose_work_has_failed(
