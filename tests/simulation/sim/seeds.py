@@ -100,4 +100,5 @@ FOUND = {
     403: "a lost lease was released at a node that had answered no keepalive yet, which skips the lock delay "
     "(client/core/test_ends.py::test_h23_lost_lease_is_not_released_at_a_node_that_has_answered_no_keepalive_yet)",
     596: "false alarm: after the faults, the network was too slow for a lease of 100 ms with a clock error of 10 %",
+    951043274303: "false alarm: a stranger whose hello a new epoch had made acceptable asked in that epoch",
 }

@@ -35,6 +35,7 @@ class Stranger:
         self._kind = kind
         self._target = target
         self._hello = _hello(kind, target, model)
+        self._epoch = target.configuration.epoch
         self._decoder = PEER.decoder()
         process = Process(world.engine, "x", "x", world.clocks["op"])
         world.network.connect(process, f"{target.name}/peer", self, lambda end, error: None)
@@ -43,7 +44,7 @@ class Stranger:
         """Send a Hello and a Prepare in one write."""
         ballot = Ballot(1 << 20, self._hello.member, 1)
         key = f"l/{self._world.plan.leases[0].name}"
-        end.write(PEER.encode_many([self._hello, Prepare(self._target.configuration.epoch, key, ballot, "x" * 32)]))
+        end.write(PEER.encode_many([self._hello, Prepare(self._epoch, key, ballot, "x" * 32)]))
 
     def data_received(self, data: bytes) -> None:
         """Fail the run if the member accepts the handshake."""
