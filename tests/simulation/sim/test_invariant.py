@@ -241,6 +241,8 @@ CASES: list[tuple[Plant, Script, str]] = [
     (renewal_forgets_lock_delay, hold_with_lock_delay, "would promise a rival's ballot"),
     (end_of_renewals_stops_timers, release_for_holder, "would promise a rival's ballot"),
 ]
+WITHOUT_BELIEVER = (compact_after_death, compact_during_lock_delay, release_for_holder)
+"""The holder of these scenes has died, or has heard of its loss."""
 
 
 def verdict_of_invariant(script: Script) -> str:
@@ -250,7 +252,7 @@ def verdict_of_invariant(script: Script) -> str:
     # Checkers of single rules would see some of these faults first.
     vars(scene.referee)["violated"] = lambda text: violated(text) if text.startswith("protection:") else None
     violation = scene.run().violation
-    assert len(scene.referee.held()) <= 1
+    assert len(scene.referee.held()) == (0 if script in WITHOUT_BELIEVER else 1)
     return violation
 
 
