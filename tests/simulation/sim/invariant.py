@@ -107,8 +107,7 @@ class InvariantChecker:
     def _check_proof(self, key: str, nonce: str, ending: str) -> None:
         """Check that the client of a nonce has given it up, or that an administrator has said so."""
         name, referee = lease_name(key), self._world.referee
-        orders = (order for order in self._orders[name] if isinstance(order, ReleaseRequest))
-        if referee.is_wanted(nonce) and not any(order.nonce == nonce and order.is_holder for order in orders):
+        if referee.is_wanted(nonce) and not self._is_declared_ended(name, nonce):
             referee.violated(f"proof: {nonce[:8]} still wants or holds {name}, but {ending}")
 
     def asked(self, message: Any) -> None:
@@ -225,21 +224,24 @@ class InvariantChecker:
                 flaws.append(f"{member.name} {flaw}")
             elif not (needed := needed - 1):
                 return True
-        if not self._is_declared_ended(belief):
+        lock_term = belief.term if belief.until_ms == float("inf") else 0
+        if not self._is_declared_ended(belief.lease, belief.nonce, lock_term):
             self._world.referee.violated(
                 f"protection: {belief.nonce[:8]} may use term {belief.term} of {belief.lease} until "
                 f"{belief.until_ms:.3f}, but {'; '.join(flaws)}"
             )
         return False
 
-    def _is_declared_ended(self, belief: Event) -> bool:
-        """Return whether somebody has ordered the end of a belief. Only a permanent lock ends without proof (S7)."""
-        is_permanent = belief.until_ms == float("inf")
-        for order in self._orders[belief.lease]:
+    def _is_declared_ended(self, name: str, nonce: str, lock_term: int = 0) -> bool:
+        """Return whether somebody has ordered the end of a nonce. Only a permanent lock ends without proof (S7).
+
+        ``lock_term`` is the term of its permanent lock, or 0 if its lease has a duration.
+        """
+        for order in self._orders[name]:
             if isinstance(order, RevokeRequest):
-                if is_permanent and order.term == belief.term:
+                if lock_term and order.term == lock_term:
                     return True
-            elif order.nonce == belief.nonce and (is_permanent or order.is_holder):
+            elif order.nonce == nonce and (lock_term or order.is_holder):
                 return True
         return False
 
