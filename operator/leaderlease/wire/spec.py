@@ -18,6 +18,8 @@ from leaderlease.parsing.values import refuse
 from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, Value, check_value
 
 IDENTITIES_MAX: Final = 256
+PERMANENT: Final = "is a permanent lock, which would stay held after a crash; declare it with a duration, such as 3s"
+"""Follows the name of a lease that cannot serve scheduled jobs."""
 MODES: Final = ("Active", "Paused", "ObserveOnly")
 """The modes that a lease can be declared with. Only ``Active`` allows new holders.
 

@@ -21,7 +21,7 @@ from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesChanged
 from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
 from leaderlease.node.engine.requests.auth import Principal, admission_refusal
-from leaderlease.node.engine.requests.parts import name_refusal
+from leaderlease.node.engine.requests.parts import name_refusal, undeclared
 from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.node.engine.views.corrections import Views
 from leaderlease.parsing.names import parse_identity, parse_name
@@ -291,8 +291,7 @@ def _refusal_reason(principal: Principal, name: str, holder: Holder, spec: Spec 
     if why_not := name_refusal(name, spec, is_pod=bool(principal.pod_uid)):
         return why_not
     if spec is None:
-        how = "create its LeaderLease" if principal.pod_uid else f"leaderlease declare {name} --duration 3s"
-        return Refusal(CauseCode.NOT_DECLARED, f"{name} is not declared; declare it first: {how}")
+        return undeclared(name, is_pod=bool(principal.pod_uid))
     if spec.mode != "Active":
         return Refusal(spec.mode, f"{name} is {spec.mode}: the lease is not granted to a new holder")
     if spec.identities and holder.name not in spec.identities:

@@ -1,9 +1,15 @@
-"""Decides which names the declaration of a set provides (P1)."""
+"""Decides which names a declaration provides (P1)."""
 
 from leaderlease.conventions.sets import seat_of, shard_of
 from leaderlease.errors import CauseCode, Refusal
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Spec
+
+
+def undeclared(name: str, *, is_pod: bool) -> Refusal:
+    """Return the refusal of a single lease without a declaration."""
+    how = "create its LeaderLease" if is_pod else f"leaderlease declare {name} --duration 3s"
+    return Refusal(CauseCode.NOT_DECLARED, f"{name} is not declared; declare it first: {how}")
 
 
 def name_refusal(name: str, spec: Spec | None, *, is_pod: bool) -> Refusal | None:

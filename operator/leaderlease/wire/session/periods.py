@@ -1,0 +1,70 @@
+"""The record of a scheduled job, and the messages that read and raise it."""
+
+from datetime import UTC, datetime
+from typing import Final
+
+import msgspec
+
+from leaderlease.wire.session.base import SessionMessage
+
+STARTS_MAX: Final = 3
+"""How often a job may start in one period. Otherwise a job that exhausts memory would end every replica in turn."""
+NO_STEP: Final = 0
+FAILED: Final = 100
+SUCCEEDED: Final = 101
+"""The steps of a record, beside the numbers from 1 to ``STARTS_MAX``, which count the starts."""
+
+
+class JobRecord(msgspec.Struct, frozen=True, array_like=True):
+    """The latest period in which a job has started, and how far the job got. Nodes store it in this form.
+
+    Attributes:
+        start_s: The start of that period, in Unix seconds.
+        step: ``NO_STEP`` if the job has never started.
+        succeeded_s: When a node last recorded a success in any period, by its clock, or 0. It decides nothing.
+    """
+
+    start_s: int = 0
+    step: int = NO_STEP
+    succeeded_s: int = 0
+
+    @property
+    def rank(self) -> tuple[int, int]:
+        """The position of the record, which never falls (J1)."""
+        return self.start_s, self.step
+
+
+class PeriodRequest(SessionMessage, frozen=True, tag="per"):
+    """Read the record of a scheduled job. Unless ``step`` is ``NO_STEP``, first raise it to ``(start_s, step)``.
+
+    A caller of the job names its period even in a read, and so learns of a refusal before it takes the lease.
+    """
+
+    request: int
+    name: str
+    start_s: int = 0
+    step: int = NO_STEP
+
+    @property
+    def is_of_observer(self) -> bool:
+        """Whether the request names no period and no step, which needs only the permission to read."""
+        return self == PeriodRequest(self.request, self.name)
+
+
+class Recorded(SessionMessage, frozen=True, tag="PER"):
+    """The answer to ``PeriodRequest``: a record that was chosen at some time between the request and this answer."""
+
+    request: int
+    record: JobRecord
+
+
+def shown_period(start_s: int) -> str:
+    """Return the start of a period as messages show it."""
+    return f"{datetime.fromtimestamp(start_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def describe(record: JobRecord) -> str:
+    """Return what the record of a job that has started says, as a clause."""
+    starts = "once" if record.step == 1 else f"{record.step} times"
+    what = {FAILED: "failed", SUCCEEDED: "succeeded"}.get(record.step, f"started {starts} without a result")
+    return f"the job has {what} in the period of {shown_period(record.start_s)}"
