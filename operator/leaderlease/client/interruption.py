@@ -50,7 +50,7 @@ class Interruption:
         global _latest
         cause = "".join(traceback.format_exception_only(error)).strip()
         ending = None
-        if (found := _find_exit(error)) is not None:
+        if (found := find_exit(error)) is not None:
             # The exception carries it, so a program that survives Ctrl-C has the whole time again at the next one.
             ending = _latest = vars(found).setdefault("_leaderlease_exit", Exit())
             if found is not error:
@@ -78,7 +78,7 @@ class Interruption:
         return is_first
 
 
-def _find_exit(error: BaseException) -> BaseException | None:
+def find_exit(error: BaseException) -> BaseException | None:
     """Return the exit that an exception stands for. A group can contain it, and a failed cleanup can replace it."""
     kinds = (SystemExit, KeyboardInterrupt, getattr(sys.modules.get("greenlet"), "GreenletExit", SystemExit))
     found = None

@@ -96,6 +96,7 @@ class SessionDriver:
     Attributes:
         pause: The most recently detected process pause.
         routes: The endpoints that the session can connect to.
+        too_old: The endpoints whose latest connection has failed because of the node's version.
         on_learned: If set, called when a node has sent the member list.
     """
 
@@ -135,6 +136,7 @@ class SessionDriver:
         self._flush: asyncio.Handle | None = None
         self._reasons: dict[Route, str] = {}
         self._causes: dict[Route, str] = {}
+        self.too_old: set[Route] = set()
         self._names = Names()
         self.log_level = logging.INFO
         """The log level for connect and disconnect messages."""
@@ -346,16 +348,18 @@ class SessionDriver:
 
     def _cause_at(self, connection: Connection) -> str:
         """Return the code for the failure of one connection."""
-        why_unusable = self.core.why_unusable
         match connection.greeting:
             case Refused() as refused:
                 return cause_of_rejection(refused)
-            case Hello() as hello if why_unusable(hello):
-                is_too_old = why_unusable(replace(hello, cluster=""))
-                return CauseCode.REQUEST_REFUSED if is_too_old else CauseCode.OTHER_CLUSTER
+            case Hello() as hello if self.core.why_unusable(hello):
+                return CauseCode.REQUEST_REFUSED if self._is_too_old(connection) else CauseCode.OTHER_CLUSTER
             case None if not connection.ended.done():
                 return CauseCode.UNREACHABLE
         return connection.cause
+
+    def _is_too_old(self, connection: Connection) -> bool:
+        hello = connection.greeting
+        return isinstance(hello, Hello) and bool(self.core.why_unusable(replace(hello, cluster="")))
 
     def _cause(self) -> CauseCode:
         """Return the code for the failure of all routes."""
@@ -389,6 +393,9 @@ class SessionDriver:
                         logger.log(self.log_level, "%s: %s", contact.route, reason, extra=about(peer=contact.route))
                     self._reasons[contact.route] = reason
                     self._causes[contact.route] = self._cause_at(contact.owner)
+                    self.too_old.discard(contact.route)
+                    if self._is_too_old(contact.owner):
+                        self.too_old.add(contact.route)
             case Unreachable():
                 self._report_first_attempt(False)
                 if not self.core.exchange.is_ready or self.core.calls.obstacle == NO_MAJORITY:

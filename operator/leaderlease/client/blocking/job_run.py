@@ -1,0 +1,117 @@
+"""``Run``, which a job of ``once_per`` sees, and what its end means for the period."""
+
+import os
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from enum import Enum
+from typing import Final
+
+from leaderlease.client.arguments import Seconds
+from leaderlease.client.core.periods import Period
+from leaderlease.client.interruption import find_exit
+from leaderlease.client.lease import Lease
+from leaderlease.errors import ConfigError, LeaseLost
+
+
+class Run:
+    """One run of a job of :func:`once_per`. Get it from :func:`current_run`.
+
+    Attributes:
+        period: The start of the period, in Unix seconds. A takeover has the same one, so use it as an idempotency key.
+        term: The fencing token, which is higher after a takeover.
+    """
+
+    def __init__(self, period: int, term: int, lease: Lease | None) -> None:
+        self.period: int = period
+        self.term: int = term
+        self._lease = lease
+        self._loss: LeaseLost | None = None
+
+    def __repr__(self) -> str:
+        return f"Run(period={self.period}, term={self.term})"
+
+    def check(self, need: Seconds = 0.0) -> None:
+        """Check that no other process can start the job within ``need`` seconds. Any thread may call this.
+
+        It never blocks. Keep ``need`` at or below half of the lease's duration.
+
+        Raises:
+            LeaseLost: The lease is lost, or less time remains. The run then has no result, even if the job returns.
+        """
+        if self._lease is not None:
+            try:
+                self._lease.check(need)
+            except LeaseLost as error:
+                self._loss = error
+                raise
+
+
+class Ending(Enum):
+    """How a run has ended (J3). Only the first two are results."""
+
+    SUCCESS = "the job has returned"
+    FAILURE = "it has raised an exception by itself"
+    STOPPED = "it has obeyed its check, and its caller gets no exception"
+    INTERRUPTED = "something else has ended it"
+
+
+def judge(run: Run, error: BaseException | None) -> tuple[Ending, BaseException | None]:
+    """Return how a run has ended, and the exception that stands for that, given the one that the job has raised."""
+    if error is None:
+        return Ending.SUCCESS if run._loss is None else Ending.STOPPED, run._loss
+    if run._loss is not None:
+        is_only_loss = BaseExceptionGroup("", [error]).split(LeaseLost)[1] is None
+        return (Ending.STOPPED, run._loss) if is_only_loss else (Ending.INTERRUPTED, error)
+    is_lost = run._lease is not None and run._lease.remaining() <= 0
+    is_own = isinstance(error, Exception) and not is_lost and find_exit(error) is None and not _is_shutting_down()
+    return Ending.FAILURE if is_own else Ending.INTERRUPTED, error
+
+
+def _is_shutting_down() -> bool:
+    """Return whether Python exits. It then still waits for the threads of a pool, but a job can use no pool itself."""
+    try:
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(int)
+    except RuntimeError:
+        return True
+    return False
+
+
+_current: Final[ContextVar[Run]] = ContextVar("leaderlease run")
+
+
+def current_run() -> Run:
+    """Return the run of the :func:`once_per` job that calls this function.
+
+    Raises:
+        ConfigError: The caller is not inside such a job.
+    """
+    if (run := _current.get(None)) is None:
+        raise ConfigError(
+            "current_run() was called outside a job of once_per; put once_per below the scheduler's decorator, or the "
+            "job runs on every replica; for another thread, call current_run() in the job and pass the result"
+        )
+    return run
+
+
+@contextmanager
+def as_current(run: Run) -> Iterator[None]:
+    """Make ``current_run`` return this run inside the block."""
+    token = _current.set(run)
+    try:
+        yield
+    finally:
+        with suppress(ValueError):  # An abandoned coroutine is collected in another context.
+            _current.reset(token)
+
+
+def run_without_quorum(name: str, length_s: float) -> Run:
+    """Return the run for ``__wrapped__``: that of an enclosing job, of ``leaderlease run``, or else of a test."""
+    if (outer := _current.get(None)) is not None:
+        return outer
+    given = os.environ if os.environ.get("LEASE_NAME") == name else {}
+    period = given.get("LEASE_PERIOD") or Period.at(time.time(), length_s=length_s).start_s
+    return Run(int(period), int(given.get("LEASE_TERM") or 0), None)

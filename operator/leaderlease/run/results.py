@@ -1,0 +1,25 @@
+"""Decides whether the end of CMD is the result of a scheduled job, or an interruption (J3)."""
+
+import signal
+from collections.abc import Set
+from typing import Final
+
+SIGNAL_CODES: Final = range(128 + 1, 128 + 32)
+"""The exit codes after an ordinary signal. A shell also reports them for a child that was killed."""
+
+
+def interruption(code: int, *, lost: str, passed_on: Set[signal.Signals], has_started: bool) -> str:
+    """Return why the exit code is no result, or an empty string if it is one.
+
+    Args:
+        lost: Why the wrapper has stopped CMD, if it has.
+        passed_on: The signals that the wrapper has passed on. A command may obey one, and still exit with 0.
+    """
+    if not has_started:
+        return "CMD could not be started"
+    if lost:
+        return "CMD was stopped, because its term has ended"
+    # A terminal sends SIGWINCH whenever its size changes.
+    if names := sorted(number.name for number in passed_on if number is not signal.SIGWINCH):
+        return f"CMD has exited with {code} after {', '.join(names)}"
+    return f"CMD has exited with {code}, which stands for signal {code - 128}" if code in SIGNAL_CODES else ""
