@@ -60,8 +60,8 @@ COLUMNS: Final = (("TIME", 12), ("LEASE", 24), ("WHAT", 11), ("TERM", 5), ("LEAD
 def dev(nodes: int | None, data: Path | None, port: int | None, output: str) -> int:
     """Run a local development quorum until Ctrl-C.
 
-    Leases do not need to be declared. Nodes that exit are restarted automatically, so you can kill a node to test a
-    failure.
+    Single leases and the keys of scheduled jobs do not need to be declared. Nodes that exit are restarted
+    automatically, so you can kill a node to test a failure.
 
     In a terminal, the command shows a table of all leases. If the output is piped, or with -o json, yaml or name, it
     prints a line for each change instead.

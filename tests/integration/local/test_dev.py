@@ -60,6 +60,14 @@ def test_terms_and_ports_survive_restart_with_same_data_directory(
     second.leaves_nothing()
 
 
+def test_first_call_of_a_job_runs_without_a_declaration(command: Start, first_port: int) -> None:
+    command("dev", "--nodes", "1", "--port", str(first_port)).said(said.DEV_IS_READY)
+    job = ("--lease", "shop/jobs/report", "--once-per", "24h", "--", "echo", "the job ran")
+    run = command("run", "--endpoints", _endpoint(first_port), *job)
+    assert run.exit_code() == 0
+    assert "the job ran" in run.output
+
+
 @pytest.mark.slow
 def test_dev_command_restarts_a_killed_node(command: Start, first_port: int) -> None:
     dev = command("dev", "--port", str(first_port))
