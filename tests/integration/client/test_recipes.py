@@ -159,13 +159,28 @@ class Mails:
         return day
 
 
+@leaderlease.once_per("24h", "shop/jobs/report")
+def report(day: int, *, is_dry: bool = False) -> str:
+    return str(leaderlease.current_run().period)
+
+
+class Invoices:
+    @leaderlease.once_per(timedelta(hours=1), "shop/jobs/invoices", at_most_once=True)
+    async def send(self, day: int) -> int:
+        return day
+
+
 async def main() -> None:
+    assert_type(report(1, is_dry=True), str | None)
+    assert_type(await Invoices().send(1), int | None)
+    report("Monday")  # type: ignore[arg-type]
+    await Invoices().send()  # type: ignore[call-arg]
     assert_type(plain(1, is_dry=True), str | None)
     assert_type(await Mails().send(1), int | None)
     plain("Monday")  # type: ignore[arg-type]
     await Mails().send()  # type: ignore[call-arg]
 """
-"""``only`` keeps a signature. Both checkers report an ignore comment on a line that they find correct."""
+"""The decorators keep a signature. Both checkers report an ignore comment on a line that they find correct."""
 
 
 def documented_programs(folder: Path) -> list[Path]:

@@ -1,0 +1,389 @@
+"""``once_per`` against a real node: which calls run, what each returns or raises, and what stays open."""
+
+import asyncio
+import contextvars
+import gc
+import inspect
+import itertools
+import logging
+import signal
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+from apscheduler.schedulers.background import BackgroundScheduler
+
+from leaderlease import ConfigError, LeaseLost, LeaseRefused, blocking, current_run, once_per
+from leaderlease.client import periods
+from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE
+from support.program import free_ports
+from support.refusals import names, raises
+from support.waiting import PATIENCE_S, until
+
+NUMBERS = itertools.count()
+HOUR_S = 3_600
+TICK_S = 1_700_000_000 // HOUR_S * HOUR_S
+
+
+@pytest.fixture(scope="module")
+def admin(tmp_path_factory):
+    with (
+        LocalQuorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as quorum,
+        blocking.connect(quorum.endpoints) as client,
+    ):
+        client.declare("shop/jobs", keys=True, duration=LONG_LEASE)
+        yield client
+
+
+@pytest.fixture(autouse=True)
+def clock(admin, monkeypatch):
+    """The callers' clock stands still, so that no test meets the end of a period by chance."""
+    clock = SimpleNamespace(now_s=TICK_S)
+    monkeypatch.setattr(periods, "time", SimpleNamespace(time=lambda: clock.now_s))
+    monkeypatch.setenv("LEADERLEASE_ENDPOINTS", admin.endpoint)
+    return clock
+
+
+@pytest.fixture
+def name():
+    return f"shop/jobs/report-{next(NUMBERS)}"
+
+
+@pytest.fixture(params=["plain", "async"])
+def job(request, name):
+    """Return a function that makes a job of either kind. It calls what its caller passes, and is called alike."""
+
+    def make(**options):
+        decorate = once_per("1h", options.pop("name", name), **options)
+        if request.param == "plain":
+            return decorate(lambda work: work())
+
+        @decorate
+        async def run(work):
+            return work()
+
+        return lambda work: asyncio.run(run(work))
+
+    return make
+
+
+def logged(caplog, level, count=1):
+    def lines():
+        return [one.getMessage() for one in caplog.records if (one.name, one.levelno) == ("leaderlease.lease", level)]
+
+    until("the lines are logged", lambda: len(lines()) >= count)
+    assert len(lines()) == count, lines()
+    return lines()
+
+
+def fail(error):
+    def work():
+        raise error
+
+    return work
+
+
+def never():
+    pytest.fail("the job has run")
+
+
+def own_threads():
+    return {thread for thread in threading.enumerate() if thread.name == "leaderlease"}
+
+
+def test_job_runs_once_in_each_period_and_leaves_nothing_open(job, admin, name, clock, caplog):
+    before, call = own_threads(), job()
+    first = call(current_run)
+    clock.now_s += HOUR_S - 10
+    assert call(never) is None
+    clock.now_s += 7
+    second = call(current_run)
+    assert (first.period, second.period) == (TICK_S, TICK_S + HOUR_S)
+    assert first.term < second.term
+    assert admin.try_acquire(name, "next")
+    until("the threads end", lambda: own_threads() <= before)
+    assert not [one for one in caplog.records if one.levelno >= logging.WARNING]
+    with raises(LeaseLost, name):
+        first.check()
+
+
+def test_failure_reaches_its_caller_and_ends_the_period(job, name, caplog):
+    call = job()
+    with raises(ValueError, "no data"):
+        call(fail(ValueError("no data")))
+    assert call(never) is None
+    names(*logged(caplog, logging.WARNING), name, "failed")
+
+
+@pytest.mark.parametrize("error", [None, SystemExit(0)])
+def test_waiting_call_lasts_as_long_as_the_job_and_takes_over_after_an_interruption(job, admin, name, error):
+    call, began, may_end = job(), threading.Event(), threading.Event()
+
+    def work():
+        began.set()
+        assert may_end.wait(PATIENCE_S)
+        if error:
+            raise error
+
+    with ThreadPoolExecutor() as pool:
+        first = pool.submit(call, work)
+        assert began.wait(PATIENCE_S)
+        second = pool.submit(call, current_run)
+        until("the second call waits", lambda: admin.get(name).candidates)
+        assert not second.done()
+        may_end.set()
+        assert first.exception() is error
+        assert (second.result() is not None) == bool(error)
+
+
+@pytest.mark.parametrize(("at_most_once", "starts"), [(False, 3), (True, 1)])
+def test_interrupted_job_starts_three_times_or_once(job, caplog, at_most_once, starts):
+    call = job(at_most_once=at_most_once)
+    for _ in range(starts):
+        with pytest.raises(SystemExit):
+            call(sys.exit)
+    assert call(never) is None
+    names(logged(caplog, logging.WARNING, 2 * starts)[-1], "skipped")
+
+
+@pytest.mark.parametrize("is_caught", [False, True])
+def test_failed_check_is_logged_and_leaves_the_period_open(job, name, caplog, is_caught):
+    def work():
+        try:
+            current_run().check(need="1h")
+        except LeaseLost:
+            if not is_caught:
+                raise
+
+    call = job()
+    assert call(work) is None
+    names(*logged(caplog, logging.WARNING), name, "3600")
+    assert call(current_run)
+
+
+def test_exception_keeps_the_lease_for_the_time_that_check_has_allowed(job, admin, name):
+    def work():
+        checked.append(time.monotonic())
+        current_run().check(need=0.5)
+        raise ValueError
+
+    checked = []
+    with pytest.raises(ValueError):
+        job()(work)
+    assert time.monotonic() >= checked[0] + 0.5
+    assert admin.try_acquire(name, "next")
+
+
+def test_request_to_step_down_does_not_interrupt_an_async_job(admin, name):
+    @once_per("1h", name)
+    async def run():
+        await asyncio.to_thread(admin.step_down, name)
+        await asyncio.to_thread(lambda: current_run().check())
+        return "done"
+
+    assert asyncio.run(run()) == "done"
+
+
+@pytest.mark.parametrize("moment", ["waiting", "running"])
+def test_cancelled_call_leaves_the_job_to_the_next_one(admin, name, moment):
+    @once_per("1h", name)
+    async def run(event):
+        began.append(current_run().term)
+        await event.wait()
+
+    async def main():
+        event = asyncio.Event()
+        task = asyncio.create_task(run(event))
+        await asyncio.to_thread(until, moment, lambda: began or (held and admin.get(name).candidates))
+        task.cancel()
+        await asyncio.wait({task})
+        assert task.cancelled()
+        if held:
+            await asyncio.to_thread(held.release)
+        event.set()
+        await asyncio.wait_for(run(event), PATIENCE_S)
+
+    began = []
+    held = admin.acquire(name, "other") if moment == "waiting" else None
+    asyncio.run(main())
+    assert len(began) == (1 if held else 2)
+
+
+def test_job_whose_event_loop_is_closed_gives_up_its_lease(admin, name):
+    @once_per("1h", name)
+    async def run():
+        asyncio.get_running_loop().stop()
+        await asyncio.Event().wait()
+
+    loop = asyncio.new_event_loop()
+    loop.set_exception_handler(lambda *_: None)
+    loop.create_task(run())  # noqa: RUF006
+    loop.run_forever()
+    loop.close()
+    gc.collect()
+    assert admin.acquire(name, "next", timeout=PATIENCE_S)
+
+
+def test_job_that_calls_itself_is_refused_instead_of_waiting(name):
+    @once_per("1h", name)
+    def run():
+        run()
+
+    with raises(ConfigError, name, "__wrapped__"):
+        run()
+
+
+def test_job_that_returns_unfinished_work_is_refused(name):
+    with raises(ConfigError, name):
+        once_per("1h", name)(lambda: asyncio.sleep(0))()
+
+
+PROGRAM = """
+import os, signal, sys, threading, time
+from concurrent.futures import ThreadPoolExecutor
+import leaderlease
+
+time.time = lambda: {tick}
+
+@leaderlease.once_per("1h", sys.argv[1])
+def job():
+    if sys.argv[2] == "fork":
+        if child := os.fork():
+            os.waitpid(child, 0)
+            leaderlease.current_run().check()
+            print("the parent still holds it", flush=True)
+            sys.exit()
+        return
+    print("began", flush=True)
+    began.set()
+    while True:
+        ThreadPoolExecutor(1).submit(time.sleep, 0.01).result()
+
+began = threading.Event()
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+if sys.argv[2] == "pool":
+    ThreadPoolExecutor(1).submit(job)
+    threading.Event().wait()
+job()
+"""
+
+
+@pytest.mark.parametrize("place", ["pool", "main", "fork"])
+def test_job_that_an_exit_ends_is_taken_over(name, place):
+    command = [sys.executable, "-W", "ignore", "-c", PROGRAM.format(tick=TICK_S), name, place]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as program:
+        try:
+            assert program.stdout.readline()
+            if place != "fork":
+                program.send_signal(signal.SIGTERM)
+            assert program.wait(PATIENCE_S) == 0
+        finally:
+            program.kill()
+    assert once_per("1h", name)(current_run)().term == 2
+
+
+# --- without a quorum ---
+
+
+def test_unreachable_quorum_gets_a_warning_and_then_an_error(name, caplog):
+    (port,) = free_ports(1)
+    assert once_per("1s", name, endpoints=f"127.0.0.1:{port}")(never)() is None
+    names(*logged(caplog, logging.WARNING), name, str(port))
+    names(*logged(caplog, logging.ERROR), name, str(port))
+
+
+def test_wrapped_runs_the_job_without_a_quorum(name, monkeypatch):
+    monkeypatch.setenv("LEADERLEASE_ENDPOINTS", "not an endpoint")
+
+    @once_per("1h", name)
+    def plain(day: int, *, is_dry: bool = False):
+        """Send it."""
+        current_run().check(need="1h")
+        return current_run()
+
+    @once_per("1h", f"{name}-async")
+    async def other():
+        return current_run()
+
+    assert list(inspect.signature(plain).parameters) == ["day", "is_dry"]
+    assert (plain.__name__, plain.__doc__, inspect.iscoroutinefunction(other)) == ("plain", "Send it.", True)
+    assert plain.__wrapped__(1).period % HOUR_S == plain.__wrapped__(1).term == 0
+    monkeypatch.setenv("LEASE_NAME", name)
+    monkeypatch.setenv("LEASE_TERM", "7")
+    assert (plain.__wrapped__(1).term, asyncio.run(other.__wrapped__()).term) == (7, 0)
+
+
+def test_wrapped_inside_a_job_has_the_run_of_that_job(job, name):
+    inner = once_per("1h", f"{name}-inner")(current_run)
+    assert job()(lambda: inner.__wrapped__() is current_run())
+
+
+# --- bad input ---
+
+
+@pytest.mark.parametrize("period", ["999ms", "25h", 0, -1, timedelta(days=7), "daily", None, float("nan")])
+def test_period_out_of_range_is_refused_at_once(period):
+    with raises(ConfigError, "period"):
+        once_per(period, "shop/jobs/report")
+
+
+@pytest.mark.parametrize(
+    ("field", "options"),
+    [("lease", {"name": "report"}), ("at_most_once", {"at_most_once": "no"}), ("endpoint", {"endpoints": "a:b"})],
+)
+def test_other_bad_arguments_are_refused_at_once(field, options):
+    with raises(ConfigError, field):
+        once_per(**{"period": "1h", "name": "shop/jobs/report", **options})
+
+
+def test_second_function_with_the_name_is_refused(name):
+    once_per("1h", name)(never)
+    with raises(ConfigError, name, "never", "own_threads"):
+        once_per("1h", name)(own_threads)
+
+
+def test_function_that_the_scheduler_already_has_is_refused(name):
+    scheduler = BackgroundScheduler()
+    with raises(ConfigError, name, "below"):
+
+        @once_per("1h", name)
+        @scheduler.scheduled_job("cron", hour=4)
+        def swapped(): ...
+
+
+def test_current_run_outside_a_job_is_refused():
+    with raises(ConfigError, "once_per"):
+        contextvars.Context().run(current_run)
+
+
+@pytest.mark.parametrize(
+    ("wrong", "cause"),
+    [("shop/job/report", "NotDeclared"), ("shop/report", "NotDeclared"), ("shop/jobs", "SetMismatch")],
+)
+def test_name_that_no_declaration_provides_is_refused(wrong, cause):
+    with raises(LeaseRefused, wrong) as caught:
+        once_per("1h", wrong)(never)()
+    assert caught.value.cause == cause
+
+
+def test_permanent_lock_is_refused_before_it_is_taken(job, admin):
+    name = f"shop/lock-{next(NUMBERS)}"
+    admin.declare(name, duration="never")
+    with raises(ConfigError, name, "permanent lock"):
+        job(name=name)(never)
+    assert admin.get(name) is None
+
+
+def test_clock_far_ahead_is_refused_and_does_not_stop_the_job(job, name, clock):
+    call = job()
+    clock.now_s = time.time() + 2 * HOUR_S
+    with raises(ConfigError, name, "clock"):
+        call(never)
+    clock.now_s = TICK_S
+    assert call(current_run)

@@ -1,0 +1,224 @@
+"""How long one call of a scheduled job waits, and what it says meanwhile. Whole nodes run in virtual time."""
+
+import asyncio
+import logging
+from types import SimpleNamespace
+
+import pytest
+
+import leaderlease
+from leaderlease.client import periods
+from leaderlease.client.periods import Job, JobCall
+from leaderlease.errors import LeaderLeaseError, LeaseRefused
+from leaderlease.wire.session.periods import SUCCEEDED
+from support.refusals import names, raises
+from support.served import endpoint, simulate
+
+SET, NAME = "shop/jobs", "shop/jobs/report"
+HOUR_S = 3_600
+
+
+def now_s() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@pytest.fixture(autouse=True)
+def wall_clock(monkeypatch):
+    """The callers have the clock of the nodes."""
+    monkeypatch.setattr(periods, "time", SimpleNamespace(time=now_s))
+
+
+class Caller:
+    def __init__(self, cluster, identity="x", *, length_s=HOUR_S, wait_s=None, at_most_once=False) -> None:
+        self.client = leaderlease.connect([endpoint(member) for member in cluster.nodes])
+        cluster._clients.append(self.client)
+        self.told: list[tuple[int, str]] = []
+        wait_s = length_s if wait_s is None else wait_s
+        job = Job(name=NAME, identity=identity, length_s=length_s, wait_s=wait_s, at_most_once=at_most_once)
+        self.call = JobCall(job, self.client, lambda *line: self.told.append(line))
+        self.began = asyncio.create_task(self.call.begin())
+
+    @property
+    def warnings(self) -> list[str]:
+        return [text for level, text in self.told if level >= logging.WARNING]
+
+
+async def declared(cluster, **fields):
+    admin = await cluster.client("admin", endpoint("1"))
+    await admin.declare(SET, keys=True, duration="15s", **fields)
+    return admin
+
+
+def lose_majority(cluster) -> None:
+    cluster.crash(2)
+    cluster.crash(3)
+
+
+def test_waiting_call_returns_soon_after_the_result_although_the_lease_stays_held() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        first = Caller(cluster)
+        lease = await first.began
+        second = Caller(cluster, "y")
+        await asyncio.sleep(60)
+        assert not second.began.done()
+        await first.call.finish(lease, is_success=True)
+        assert await asyncio.wait_for(second.began, periods.LOOK_S + 0.1) is None
+        assert [level for level, _ in second.told] == [logging.INFO, logging.INFO]
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    ("length_s", "wait_s", "limit_s"), [(HOUR_S, None, 300), (20, None, 20), (20, HOUR_S, 20), (HOUR_S, 7, 7)]
+)
+@pytest.mark.parametrize("fault", ["no majority", "no node", "frozen", "paused"])
+def test_call_warns_once_and_gives_up_after_five_minutes_its_period_or_its_wait(fault, length_s, wait_s, limit_s):
+    async def scenario(cluster):
+        await declared(cluster, mode="Paused" if fault == "paused" else "Active")
+        for member in {"no majority": "23", "no node": "123"}.get(fault, ""):
+            cluster.crash(member)
+        for member in cluster.nodes:
+            cluster.process(member).is_frozen = fault == "frozen"
+        began_s = now_s()
+        caller = Caller(cluster, length_s=length_s, wait_s=wait_s)
+        with pytest.raises(LeaderLeaseError):
+            await caller.began
+        assert limit_s <= now_s() - began_s <= limit_s + 2 * periods.ANSWER_MIN_S
+        assert len(caller.warnings) == 1
+        assert not caller.call.is_wrong_setup
+
+    simulate(scenario)
+
+
+def test_call_starts_the_job_when_the_majority_returns() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        lose_majority(cluster)
+        caller = Caller(cluster)
+        await asyncio.sleep(200)
+        cluster.heal()
+        assert await asyncio.wait_for(caller.began, 15)
+        assert caller.call.record.step == 1
+
+    simulate(scenario)
+
+
+def test_each_outage_during_a_long_wait_gets_the_whole_limit(monkeypatch) -> None:
+    monkeypatch.setattr(periods, "OBSTACLE_MAX_S", 30)
+
+    async def scenario(cluster):
+        admin = await declared(cluster)
+        await admin.declare(SET, keys=True, duration="1h")
+        lease = await Caller(cluster).began
+        second = Caller(cluster, "y")
+        for _ in range(2):
+            await asyncio.sleep(40)
+            lose_majority(cluster)
+            await asyncio.sleep(20)
+            cluster.heal()
+        await lease.release()
+        assert await second.began
+
+    simulate(scenario)
+
+
+def test_call_names_a_holder_without_a_start_once_and_gives_up_after_one_period() -> None:
+    async def scenario(cluster):
+        admin = await declared(cluster)
+        await admin.acquire(NAME, "elector")
+        began_s = now_s()
+        caller = Caller(cluster, length_s=60)
+        with raises(TimeoutError, "elector"):
+            await caller.began
+        assert now_s() - began_s == pytest.approx(60, abs=0.2)
+        (warning,) = caller.warnings
+        names(warning, "elector")
+
+    simulate(scenario)
+
+
+def test_call_keeps_the_period_of_its_tick_and_warns_if_a_later_one_has_begun() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        early = Caller(cluster, length_s=60)
+        early.began.cancel()
+        await asyncio.sleep(60)
+        later = Caller(cluster, "y", length_s=60)
+        await later.call.finish(await later.began, is_success=False)
+        assert await early.call.begin() is None
+        assert len(early.warnings) == 1
+        assert not early.call.period.lacks_success(early.call.record)
+
+    simulate(scenario)
+
+
+def test_call_without_a_wait_asks_once() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        assert await Caller(cluster, wait_s=0).began
+        with raises(TimeoutError, "x holds it"):
+            await asyncio.wait_for(Caller(cluster, "y", wait_s=0).began, 1)
+
+    simulate(scenario)
+
+
+def test_misspelt_set_is_refused_at_once_but_a_withdrawn_one_is_waited_for() -> None:
+    async def scenario(cluster):
+        caller = Caller(cluster)
+        with raises(LeaseRefused, NAME):
+            await asyncio.wait_for(caller.began, 1)
+        assert caller.call.is_wrong_setup
+        admin = await declared(cluster)
+        await admin.withdraw(SET)
+        caller = Caller(cluster)
+        await asyncio.sleep(30)
+        await declared(cluster)
+        assert await caller.began
+
+    simulate(scenario)
+
+
+def test_success_is_recorded_after_a_loss_if_the_majority_returns_in_time() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        caller = Caller(cluster)
+        lease = await caller.began
+        lose_majority(cluster)
+        await lease.lost.wait()
+        finishing = asyncio.create_task(caller.call.finish(lease, is_success=True))
+        await asyncio.sleep(periods.WRITE_MAX_S / 2)
+        cluster.heal()
+        assert await finishing is None
+        assert caller.call.record.step == SUCCEEDED
+
+    simulate(scenario)
+
+
+def test_result_that_cannot_be_recorded_is_an_error() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        caller = Caller(cluster)
+        lease = await caller.began
+        lose_majority(cluster)
+        limit_s = periods.WRITE_MAX_S + 2 * periods.ANSWER_MIN_S
+        assert await asyncio.wait_for(caller.call.finish(lease, is_success=True), limit_s)
+        assert [level for level, _ in caller.told] == [logging.WARNING, logging.ERROR]
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("after_ms", range(0, 40, 2))
+def test_call_that_is_cancelled_at_any_moment_leaves_the_lease_free(after_ms: int) -> None:
+    async def scenario(cluster):
+        admin = await declared(cluster)
+        caller = Caller(cluster)
+        await asyncio.sleep(after_ms / 1000)
+        caller.began.cancel()
+        await asyncio.wait({caller.began})
+        if not caller.began.cancelled():
+            await caller.began.result().release()
+        await caller.client.close()
+        assert await admin.acquire(NAME, "next", timeout=1)
+
+    simulate(scenario)
