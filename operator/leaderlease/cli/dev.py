@@ -86,7 +86,7 @@ async def _serve(nodes: int | None, data: Path | None, port: int | None, output:
         remembered = remembered_quorum(folder)
         size = nodes or (len(remembered[1]) if remembered is not None else SIZE)
         first_port = port or (0 if remembered is not None else PORT_FIRST)
-        quorum = LocalQuorum(folder, size, first_port=first_port, options=REPLACES)
+        quorum = LocalQuorum(folder, size, first_port=first_port, declares_job_sets=True, options=REPLACES)
         await Dev(quorum, console, output).serve(is_kept=data is not None)
 
 

@@ -3,6 +3,8 @@
 from collections.abc import Collection
 from typing import Final
 
+JOB_SETS_VARIABLE: Final = "_LEADERLEASE_DECLARES_JOB_SETS"
+"""Tells the nodes of ``dev`` to declare the sets of scheduled jobs. It is no flag, because no other node should."""
 SHARDS_MAX: Final = 256
 SEATS_MAX: Final = 128
 """Maximum number of candidates that share the shards of one set."""

@@ -60,6 +60,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         listen_peer: The host:port for peer connections.
         listen_http: The host:port for HTTP. If empty, HTTP is disabled.
         auto_declare: Allow clients to acquire undeclared leases.
+        declares_job_sets: Declare the set of keys that a scheduled job needs. Only ``LocalQuorum`` sets this.
         tls_cert: A PEM certificate file, which requires ``tls_key`` and ``tls_ca``. With TLS, members verify each other
             and clients verify the node.
         tls_client_auth: Require clients to present a certificate signed by the same CA.
@@ -91,6 +92,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     listen_peer: str = f"127.0.0.1:{PORT_PEER}"
     listen_http: str = f"127.0.0.1:{PORT_HTTP}"
     auto_declare: bool = False
+    declares_job_sets: bool = False
     tls_cert: Path | None = None
     tls_key: Path | None = None
     tls_ca: Path | None = None

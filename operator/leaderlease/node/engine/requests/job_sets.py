@@ -1,4 +1,4 @@
-"""With ``auto_declare``, declares the set of keys of a scheduled job at the job's first call.
+"""On a laptop's quorum, declares the set of keys of a scheduled job at the job's first call.
 
 The node writes an ordinary declaration, so a part still needs a declared parent (P1), and P3 and P12 apply.
 
@@ -7,6 +7,7 @@ The node writes an ordinary declaration, so a part still needs a declared parent
 - A name that was ever declared, or granted as a single lease, keeps its meaning. So a withdrawal stops the jobs.
 
 Rejected: ``dev`` declares the set when it sees a refusal. That is too late, because a refusal is final for the caller.
+Also rejected: every node with ``--auto-declare`` does this. A misspelt set in production would then run a job twice.
 """
 
 import logging
@@ -32,17 +33,18 @@ logger = logging.getLogger("leaderlease.declarations")
 
 @dataclass(eq=False, repr=False)
 class JobSets:
-    """Declares the sets that jobs need."""
+    """Declares the sets that jobs need, if ``is_enabled``."""
 
     driver: Driver
     reads: Reads
     declarations: Declarations
     declaring: Declaring
+    is_enabled: bool
 
     def is_missing(self, session: Session, name: str) -> bool:
         """Return whether the name is a key whose set this node may declare for this client."""
         parent, key = split_part(name)
-        is_allowed = self.declarations.is_automatic and session.principal.is_admin
+        is_allowed = self.is_enabled and session.principal.is_admin
         return is_allowed and bool(key) and not self.declarations.generation(parent)
 
     def declare(self, session: Session, name: str, on_end: Callable[[str], None]) -> None:

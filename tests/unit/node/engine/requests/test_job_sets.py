@@ -1,4 +1,4 @@
-"""With ``auto_declare``, the first call of a job declares its set of keys."""
+"""At the nodes of ``dev``, the first call of a job declares its set of keys."""
 
 from typing import Any
 
@@ -15,6 +15,13 @@ from support.nodes import Client, Cluster
 SET = "shop/jobs"
 JOB = "shop/jobs/report"
 POD = Principal(False, "shop", "default", "web-0", "uid-0")
+
+
+def _dev() -> Cluster:
+    cluster = Cluster()
+    for node in cluster.nodes.values():
+        node.sessions.periods.sets.is_enabled = True
+    return cluster
 
 
 def _ask(cluster: Cluster, message: Any, *, node: int = 1, principal: Principal = ADMIN) -> Client:
@@ -39,7 +46,7 @@ def _declared(cluster: Cluster) -> wire.Spec | None:
 
 
 def test_first_calls_at_all_nodes_at_once_declare_the_set_once() -> None:
-    cluster = Cluster()
+    cluster = _dev()
     callers = [_ask(cluster, wire.PeriodRequest(1, JOB, start_s=60), node=node) for node in (1, 1, 2, 3)]
     cluster.run(1_000)
     assert [type(caller.inbox[0]) for caller in callers] == [Recorded] * 4
@@ -47,21 +54,20 @@ def test_first_calls_at_all_nodes_at_once_declare_the_set_once() -> None:
     assert cluster[2].engine.declarations.generation(SET) == 1
 
 
-def test_node_without_auto_declare_refuses_the_job() -> None:
+def test_other_nodes_refuse_the_job_even_with_auto_declare() -> None:
     cluster = Cluster()
-    cluster[1].engine.declarations.is_automatic = False
     assert _call(cluster).cause == CauseCode.NOT_DECLARED
     assert _declared(cluster) is None
 
 
 def test_pod_cannot_declare_a_set_by_calling_a_job() -> None:
-    cluster = Cluster()
+    cluster = _dev()
     assert _call(cluster, principal=POD).cause == CauseCode.NOT_DECLARED
     assert _declared(cluster) is None
 
 
 def test_read_of_a_record_and_acquire_of_a_part_declare_nothing() -> None:
-    cluster = Cluster()
+    cluster = _dev()
     _answer(cluster, wire.PeriodRequest(1, JOB))
     cluster[1].client().acquire(ALICE, name=f"{SET}/0")
     cluster.run(1_000)
@@ -69,7 +75,7 @@ def test_read_of_a_record_and_acquire_of_a_part_declare_nothing() -> None:
 
 
 def test_undeclared_single_lease_does_not_become_a_set() -> None:
-    cluster = Cluster()
+    cluster = _dev()
     cluster[2].client().acquire(ALICE, name=SET)
     cluster.run()
     assert _call(cluster).cause == CauseCode.NOT_DECLARED
@@ -78,7 +84,7 @@ def test_undeclared_single_lease_does_not_become_a_set() -> None:
 
 @pytest.mark.parametrize("spec", [None, wire.Spec(1_000), wire.Spec(1_000, shards=2), wire.Spec(1_000, keys=True)])
 def test_withdrawal_or_declaration_that_the_node_has_missed_is_kept(spec: wire.Spec | None) -> None:
-    cluster = Cluster()
+    cluster = _dev()
     cluster.loses = lambda source, target, message: target == "1"
     for one in (spec or KEYS, spec):
         _ask(cluster, wire.DeclareRequest(1, SET, one), node=2)
