@@ -65,6 +65,9 @@ CLIENT_MESSAGES: tuple[Any, ...] = (
     session.DeclareRequest(1, "shop/lock", None),
     session.AcquireRequest(1, 2, "shop/lock/0", HOLDER, 3_000, True),
     session.ListRequest(1, prefix="shop/lock/", is_recent=True),
+    session.PeriodRequest(1, "shop/lock"),
+    session.PeriodRequest(1, "shop/lock", 60, 1),
+    session.PeriodRequest(1, "shop/lock/0", 60, 101),
 )
 
 

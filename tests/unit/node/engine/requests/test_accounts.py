@@ -58,6 +58,7 @@ READS = [
     wire.SpecsRequest(8, NAME, is_exact=True),
     wire.StatusRequest(9),
     MembersRequest(10),
+    wire.PeriodRequest(11, NAME),
 ]
 CHANGES = [
     (wire.AcquireRequest(1, 1, "system/lock", msgspec.structs.replace(ALICE, pod_uid=""), 0, True), "acquire"),
@@ -66,6 +67,7 @@ CHANGES = [
     (wire.StepDownRequest(1, "system/lock"), "transfer"),
     (wire.NoteRefusalRequest(1, "system/lock", wire.EndpointRefusal("x")), "report"),
     (wire.RevokeRequest(1, "system/lock", 1), "revoke"),
+    (wire.PeriodRequest(1, "system/lock", start_s=60, step=1), "job"),
     (wire.DeclareRequest(1, "system/lock", None), "declaration"),
     (wire.ConfirmLocksRequest(1, 1), "locks"),
     (wire.KeysRequest(1, ISSUER, "leaderlease", b""), "keys"),
