@@ -1,0 +1,213 @@
+"""The record of a scheduled job never falls, and outlasts everything but its era (J1)."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from leaderlease.client.queries import raise_record, read_record
+from leaderlease.node.engine.core.settling import CHOSEN_MAX_MS
+from leaderlease.node.engine.grants.declarations import WRITE_MAX_MS
+from leaderlease.node.engine.requests.periods import PERIOD
+from leaderlease.paxos.messages import Accept, Accepted, CopyPage, Peek, Peeked, Prepare, SyncPage
+from leaderlease.wire import session as wire
+from leaderlease.wire.session.periods import FAILED, NO_STEP, SUCCEEDED, JobRecord
+from support.eras import recover
+from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
+from support.nodes import NAME, Cluster, declare, holding, of_kind
+from support.served import ServedCluster, endpoint, simulate
+
+LATER_S = START_S + 10
+RISING = [(START_S, 1), (START_S, 2), (START_S, 3), (START_S, FAILED), (START_S, SUCCEEDED), (LATER_S, 1)]
+GIVES_UP_MS = WRITE_MAX_MS + 2 * CHOSEN_MAX_MS
+
+
+def generation(cluster: Cluster) -> int:
+    return cluster[1].register(PERIOD + NAME).value.term
+
+
+def test_j1_record_rises_with_each_higher_request_and_ignores_all_others() -> None:
+    cluster = Cluster()
+    for count, rank in enumerate(RISING, start=1):
+        for start_s, step in reversed(RISING[:count]):
+            assert ask(cluster, step, start_s=start_s, at=1 + step % 3).rank == rank
+        assert generation(cluster) == count
+
+
+def test_j1_read_changes_nothing_even_if_it_names_a_later_period() -> None:
+    cluster = Cluster()
+    assert (observe(cluster), ask(cluster, NO_STEP), stored_jobs(cluster)) == (JobRecord(), JobRecord(), set())
+    ask(cluster, 1)
+    assert ask(cluster, NO_STEP, start_s=LATER_S) == JobRecord(START_S, 1)
+
+
+def test_j1_repeat_of_a_success_at_another_node_writes_nothing() -> None:
+    cluster = Cluster()
+    first = ask(cluster, SUCCEEDED)
+    cluster.run(5_000)
+    assert (ask(cluster, SUCCEEDED, at=2), generation(cluster)) == (first, 1)
+
+
+def test_j1_time_of_the_latest_success_stays_until_the_next_one() -> None:
+    cluster = Cluster()
+    first_s = cluster.now_ms // 1_000
+    assert ask(cluster, SUCCEEDED).succeeded_s == first_s
+    cluster.run(5_000)
+    assert [ask(cluster, step, start_s=LATER_S).succeeded_s for step in (1, FAILED)] == [first_s, first_s]
+    assert ask(cluster, SUCCEEDED, start_s=LATER_S).succeeded_s == first_s + 5
+
+
+@pytest.mark.parametrize("is_first", [True, False], ids=["first record", "later record"])
+def test_j1_start_does_not_replace_a_result_that_was_chosen_after_its_read(is_first: bool) -> None:
+    cluster = Cluster()
+    if not is_first:
+        ask(cluster, 1)
+    cluster.holds = of_kind(Peeked, target="1")
+    late = send(cluster, 2)
+    cluster.run()
+    send(cluster, FAILED, at=2)
+    cluster.run()
+    cluster.let_through()
+    cluster.run(ANSWER_MS)
+    assert late.inbox == [wire.Recorded(1, JobRecord(START_S, FAILED))]
+    assert observe(cluster, at=3) == JobRecord(START_S, FAILED)
+
+
+def test_j1_requests_at_all_nodes_at_once_leave_the_highest_record() -> None:
+    cluster = Cluster()
+    clients = {rank: send(cluster, rank[1], start_s=rank[0], at=1 + at % 3) for at, rank in enumerate(RISING)}
+    cluster.run(WRITE_MAX_MS)
+    assert all(client.inbox[0].record.rank >= rank for rank, client in clients.items())
+    assert observe(cluster).rank == RISING[-1]
+
+
+def half_written() -> Cluster:
+    """Return a cluster in which only member 1 has a result. Its writer is gone, and so is member 3."""
+    cluster = Cluster()
+    ask(cluster, 1)
+    cluster.crash(3)
+    cluster.loses = lambda source, target, message: isinstance(message, Accept) and source != target
+    send(cluster, FAILED)
+    cluster.run()
+    cluster.restart(1)
+    return cluster
+
+
+def test_j1_record_that_no_majority_has_is_not_reported() -> None:
+    cluster = half_written()
+    cluster.loses = of_kind(Accept, Prepare, SyncPage)
+    reader = send(cluster, NO_STEP, at=2)
+    cluster.run(GIVES_UP_MS)
+    assert [(type(answer), getattr(answer, "code", "")) for answer in reader.inbox] == [(wire.Failed, "unknown")]
+
+
+def test_j1_read_completes_a_half_written_record_before_it_reports_it() -> None:
+    cluster = half_written()
+    cluster.loses = of_kind(SyncPage)
+    reader = send(cluster, NO_STEP, at=2)
+    cluster.run(CHOSEN_MAX_MS)
+    assert reader.inbox == [wire.Recorded(1, JobRecord(START_S, FAILED))]
+    cluster.crash(1)
+    cluster.restart(3)
+    cluster.run(CHOSEN_MAX_MS)
+    assert observe(cluster, at=3) == JobRecord(START_S, FAILED)
+
+
+def test_j1_record_that_only_copies_have_spread_does_not_fall_after_it_was_read() -> None:
+    async def scenario(cluster: ServedCluster) -> tuple[JobRecord, JobRecord]:
+        send, reply = cluster.send, cluster.reply
+        first, second = await cluster.client("first", endpoint("1")), await cluster.client("second", endpoint("3"))
+
+        def send_unless_lost(source: str, target: str, message: Any) -> None:
+            if type(message) is not Accept and not (source + target == "31" and type(message) in (Peek, Prepare)):
+                send(source, target, message)
+
+        def reply_late_from_3(source: str, target: str, message: Any) -> None:
+            cluster.at(2_000 * (source == "3" and type(message) is CopyPage), lambda: reply(source, target, message))
+
+        # Member 1 stores a result, and member 3 a start under a higher ballot. Then the power fails.
+        cluster.send = send_unless_lost
+        for client, step in ((first, FAILED), (second, 1)):
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(raise_record(client, NAME, start_s=START_S, step=step, timeout_s=1), 0.02)
+        for member in "123":
+            cluster.crash(member)
+        cluster.send = send
+        cluster.heal()
+        await asyncio.sleep(5)
+        cluster.reply = reply_late_from_3
+        await first.quorum.compact()
+        await asyncio.sleep(60)
+        before = await read_record(first, NAME)
+        cluster.crash("2")
+        await asyncio.sleep(5)
+        return before, await read_record(first, NAME)
+
+    before, after = simulate(scenario)
+    assert before == after != JobRecord()
+
+
+def test_j1_node_without_a_majority_reports_no_record() -> None:
+    cluster = Cluster()
+    ask(cluster, 1)
+    cluster.crash(2)
+    cluster.crash(3)
+    clients = [send(cluster, step) for step in (NO_STEP, 1, 2)]
+    cluster.run(1_000)
+    assert [answer.code for client in clients for answer in client.inbox] == ["quorum"] * 3
+
+
+def test_s19_request_that_may_have_raised_a_record_fails_with_an_unknown_outcome() -> None:
+    cluster = Cluster()
+    cluster.loses = of_kind(Accepted)
+    writer = send(cluster, 1)
+    cluster.run()
+    cluster.loses = of_kind(Peeked, target="1")
+    send(cluster, FAILED, at=2)
+    cluster.run(GIVES_UP_MS)
+    assert [answer.code for answer in writer.inbox] == ["unknown"]
+
+
+def restart_all(cluster: Cluster) -> None:
+    for member in "123":
+        cluster.restart(member)
+
+
+def compact_twice(cluster: Cluster) -> None:
+    holding(cluster, duration_ms=100)
+    cluster.run(1_000)
+    assert [cluster.compact().epoch for _ in range(2)] == [2, 3]
+
+
+def replace_two_members(cluster: Cluster) -> None:
+    for added, removed in ("42", "53"):
+        cluster.add_learner(added)
+        cluster.run(1_000)
+        cluster.change(1, add=added, remove=removed)
+        cluster.crash(removed)
+    assert cluster[1].driver.quorum.members == set("145")
+
+
+def withdraw_and_declare_again(cluster: Cluster) -> None:
+    for spec in (wire.Spec(1_000), None, wire.Spec(2_000)):
+        declare(cluster, spec)
+
+
+@pytest.mark.parametrize("event", [restart_all, compact_twice, replace_two_members, withdraw_and_declare_again])
+def test_j1_record_outlasts(event: Callable[[Cluster], None]) -> None:
+    cluster = Cluster()
+    result = ask(cluster, SUCCEEDED)
+    event(cluster)
+    cluster.run(1_000)
+    assert ask(cluster, 1) == result
+    assert ask(cluster, 1, start_s=LATER_S) == JobRecord(LATER_S, 1, result.succeeded_s)
+
+
+def test_f9_new_era_has_no_records_because_earlier_releases_would_carry_none() -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(1_000))
+    ask(cluster, SUCCEEDED)
+    recover(cluster, survivors="123")
+    assert stored_jobs(cluster) == set()
+    assert ask(cluster, 1) == JobRecord(START_S, 1)

@@ -1,0 +1,190 @@
+"""Which requests for the record of a scheduled job a node refuses (J4)."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.errors import CauseCode
+from leaderlease.node.engine.requests import periods
+from leaderlease.node.engine.requests.auth import Principal
+from leaderlease.node.engine.requests.periods import AHEAD_MAX_S
+from leaderlease.wire import session as wire
+from leaderlease.wire.session.periods import FAILED, NO_STEP, SUCCEEDED, JobRecord
+from support.jobs import START_S, ask, observe, send, stored_jobs
+from support.nodes import NAME, Cluster, between, declare, nowhere
+from support.refusals import refused
+
+SINGLE = wire.Spec(60_000)
+KEYS = replace(SINGLE, keys=True)
+POD = Principal(False, "shop", "billing", "billing-1", "uid-1")
+VIEWER = Principal(False, "shop", "dashboard", is_viewer=True)
+STARTED = JobRecord(START_S, 1)
+FEW = 3
+
+
+def with_declaration(spec: wire.Spec | None) -> Cluster:
+    """Return a cluster without ``auto_declare``."""
+    cluster = Cluster()
+    for node in cluster.nodes.values():
+        node.engine.declarations.is_automatic = False
+    if spec is not None:
+        declare(cluster, spec)
+    return cluster
+
+
+def check_refused(cluster: Cluster, code: str, named: str, **request: Any) -> wire.Failed:
+    """Check that a caller's read and its start are both refused, and that nothing is stored."""
+    for step in (NO_STEP, 1):
+        refused(failed := ask(cluster, step, **request), code, named)
+    assert stored_jobs(cluster) == set()
+    return failed
+
+
+@pytest.mark.parametrize(
+    ("spec", "suffix", "cause"),
+    [
+        (None, "", CauseCode.NOT_DECLARED),
+        (None, "/report", CauseCode.NOT_DECLARED),
+        (SINGLE, "/report", CauseCode.SET_MISMATCH),
+        (KEYS, "", CauseCode.SET_MISMATCH),
+        (replace(SINGLE, shards=4), "/report", CauseCode.SET_MISMATCH),
+    ],
+)
+def test_j4_name_that_no_declaration_provides_is_refused(spec: wire.Spec | None, suffix: str, cause: str) -> None:
+    assert check_refused(with_declaration(spec), "refused", NAME + suffix, name=NAME + suffix).cause == cause
+
+
+@pytest.mark.parametrize("name", ["", "shop//report", "shop/lock/a/b"])
+def test_j4_invalid_name_is_refused_for_callers_and_observers(name: str) -> None:
+    cluster = Cluster()
+    check_refused(cluster, "invalid", repr(name), name=name)
+    refused(observe(cluster, name=name), "invalid", repr(name))
+
+
+@pytest.mark.parametrize("step", [-1, 4, FAILED - 1, SUCCEEDED + 1, 2**63 - 1])
+def test_j4_step_out_of_range_is_refused(step: int) -> None:
+    cluster = Cluster()
+    refused(ask(cluster, step), "invalid", ("step", str(step)))
+    assert stored_jobs(cluster) == set()
+
+
+def test_j4_period_far_ahead_of_the_clock_of_the_node_is_refused() -> None:
+    cluster = Cluster()
+    latest_s = cluster.now_ms // 1_000 + AHEAD_MAX_S
+    check_refused(cluster, "invalid", "300 s", start_s=latest_s + 1)
+    refused(ask(cluster, SUCCEEDED, start_s=2**63 - 1), "invalid", "clock")
+    assert ask(cluster, 1, start_s=latest_s) == JobRecord(latest_s, 1)
+
+
+def test_j4_period_before_1970_is_below_every_record() -> None:
+    cluster = Cluster()
+    assert (ask(cluster, SUCCEEDED, start_s=-(2**63)), stored_jobs(cluster)) == (JobRecord(), set())
+
+
+@pytest.mark.parametrize(("field", "admitted"), [("service_accounts", "billing"), ("pods", "uid-1")])
+def test_j4_pod_that_the_declaration_does_not_admit_is_refused(field: str, admitted: str) -> None:
+    cluster, name = with_declaration(replace(KEYS, **{field: ("other",)})), f"{NAME}/report"
+    failed = check_refused(cluster, "refused", "billing-1", name=name, by=POD)
+    assert (failed.cause, failed.field) == (CauseCode.NOT_ADMITTED, field)
+    refused(ask(cluster, SUCCEEDED, name=name, by=POD), "refused")
+    assert observe(cluster, name=name, by=POD) == JobRecord()
+    declare(cluster, replace(KEYS, **{field: (admitted,)}))
+    assert ask(cluster, 1, name=name, by=POD) == STARTED
+
+
+def test_j4_pod_can_neither_read_nor_raise_a_record_in_another_namespace() -> None:
+    cluster = Cluster()
+    check_refused(cluster, "refused", "bank/report", name="bank/report", by=POD)
+    refused(observe(cluster, name="bank/report", by=POD), "refused", "bank/report")
+
+
+def test_j4_viewer_can_only_observe() -> None:
+    cluster = Cluster()
+    check_refused(cluster, "refused", "viewer", by=VIEWER)
+    refused(ask(cluster, 1, start_s=0, by=VIEWER), "refused", "viewer")
+    ask(cluster, 1, name="bank/report")
+    assert observe(cluster, name="bank/report", by=VIEWER) == STARTED
+
+
+def test_j4_step_without_a_period_does_not_pass_as_the_read_of_an_observer() -> None:
+    cluster = with_declaration(None)
+    refused(ask(cluster, 1, start_s=0), "refused", NAME)
+    assert (observe(cluster), stored_jobs(cluster)) == (JobRecord(), set())
+
+
+def test_j4_permanent_lock_is_refused_except_for_the_result_of_a_job_that_runs_already() -> None:
+    cluster = with_declaration(wire.Spec(None))
+    check_refused(cluster, "invalid", "permanent")
+    assert ask(cluster, FAILED) == JobRecord(START_S, FAILED)
+
+
+def test_j4_paused_declaration_still_takes_the_result_of_its_holder() -> None:
+    assert ask(with_declaration(replace(SINGLE, mode="Paused")), FAILED) == JobRecord(START_S, FAILED)
+
+
+def test_j4_withdrawn_job_is_refused_and_its_record_can_still_be_observed() -> None:
+    cluster = with_declaration(SINGLE)
+    ask(cluster, 1)
+    declare(cluster, None)
+    refused(ask(cluster, SUCCEEDED), "refused", NAME)
+    assert observe(cluster) == STARTED
+
+
+def test_j4_node_reads_the_declaration_from_a_majority_before_it_refuses() -> None:
+    cluster = with_declaration(replace(SINGLE, pods=()))
+    cluster.loses = between("13", "23")
+    declare(cluster, replace(SINGLE, pods=(POD.pod_uid,)))
+    cluster.loses = nowhere
+    assert cluster[3].engine.declarations.covering(NAME).pods == ()
+    assert ask(cluster, 1, at=3, by=POD) == STARTED
+
+
+def test_j4_node_that_cannot_read_the_declaration_gives_no_final_refusal() -> None:
+    cluster = with_declaration(None)
+    cluster.crash(2)
+    cluster.crash(3)
+    client = send(cluster, 1)
+    cluster.run(1_000)
+    assert [answer.code for answer in client.inbox] == ["quorum"]
+
+
+# --- the number of records -------------------------------------------------------------------------------------------
+
+
+def fill(cluster: Cluster, prefix: str, count: int) -> None:
+    for number in range(count):
+        client = send(cluster, 1, name=f"{prefix}{number}")
+        cluster.run()
+        assert client.inbox == [wire.Recorded(1, STARTED)]
+
+
+def test_j4_set_has_at_most_1000_records_and_those_continue() -> None:
+    cluster = with_declaration(KEYS)
+    fill(cluster, f"{NAME}/job-", 1_000)
+    for member in (1, 2):
+        refused(ask(cluster, 1, name=f"{NAME}/another", at=member), "refused", (NAME, "1,000", "another name"))
+    assert len(stored_jobs(cluster)) == 1_000
+    assert ask(cluster, 2, name=f"{NAME}/job-0") == JobRecord(START_S, 2)
+
+
+def test_j4_undeclared_leases_share_one_limit_and_a_declared_one_is_exempt(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(periods, "JOBS_MAX", FEW)
+    cluster = Cluster()
+    fill(cluster, "bank/job-", FEW)
+    refused(ask(cluster, 1), "refused", (NAME, "declare"))
+    declare(cluster, SINGLE)
+    assert ask(cluster, 1) == STARTED
+
+
+def test_j4_records_count_only_against_their_own_declaration(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(periods, "JOBS_MAX", FEW)
+    cluster = Cluster()
+    for name, spec in ((NAME, KEYS), (f"{NAME}s", KEYS), (f"{NAME}-2", SINGLE)):
+        cluster[1].client().tell(wire.DeclareRequest(1, name, spec))
+    cluster.run(100)
+    fill(cluster, f"{NAME}s/job-", FEW)
+    assert ask(cluster, 1, name=f"{NAME}-2") == STARTED
+    fill(cluster, f"{NAME}/job-", FEW)
+    declare(cluster, None)
+    fill(cluster, "bank/job-", FEW)
