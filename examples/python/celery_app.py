@@ -1,6 +1,7 @@
 """Celery tasks that never run twice at the same time: celery --app celery_app worker
 
 Each task makes its own client. That works in every pool, and the worker can start before the quorum.
+For a periodic task, use `leaderlease.once_per` instead: see `leaderlease help schedulers`.
 """
 
 import logging
