@@ -95,6 +95,16 @@ def shared_lock() -> threading.RLock:
     return _thread.RLock() if _is_patched("threading") else threading.RLock()
 
 
+def native_lock() -> _thread.LockType:
+    """Return a lock that blocks the whole native thread, also under gevent."""
+    if not _is_patched("threading"):
+        return _thread.allocate_lock()
+    from gevent import monkey
+
+    lock: _thread.LockType = monkey.get_original("_thread", "allocate_lock")()
+    return lock
+
+
 def _is_patched(module: str) -> bool:
     monkey = sys.modules.get("gevent.monkey")
     return monkey is not None and bool(monkey.is_module_patched(module))

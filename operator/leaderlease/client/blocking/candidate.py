@@ -12,12 +12,14 @@ import logging
 import os
 import sys
 import threading
+import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeVar
 
+from leaderlease.background.prefork import ForkWait
 from leaderlease.background.threads import call_on_loop
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.client import Client
@@ -35,6 +37,8 @@ FIRST_ANSWER_S: Final = 10.0
 """How long after ``start`` a call waits to learn whether this process leads."""
 LOOP_CHECK_S: Final = 1.0
 """How soon a handover notices that the event loop of a running call has stopped for good."""
+ANSWER_CHECK_S: Final = 0.01
+"""How often ``catch_up`` looks for the first answer."""
 PERMANENT: Final = "is a permanent lock, which would stay held after a crash; declare it with a duration, such as 3s"
 
 logger = logging.getLogger("leaderlease.lease")
@@ -85,6 +89,7 @@ class Candidate:
         self._answer_waiters: set[Callable[[], None]] = set()
         client.on_released = self._wake
         self._loop = client._start_loop()
+        self._fork_wait = ForkWait(self._loop)
         self._first_answer = Call(self._loop, self._await_answer())
         self._running = Call(self._loop, self._run())
         atexit.register(self.close, is_exiting=True)
@@ -99,9 +104,16 @@ class Candidate:
             return False
         return lease.remaining() > 0 and not lease._inner.ending.is_set()
 
+    def catch_up(self) -> None:
+        """End a wait for uWSGI's fork, and give the first answer the time that this wait has taken from it."""
+        until_s = min(self._fork_wait.end(), FIRST_ANSWER_S) + time.monotonic()
+        while not self._answered.is_set() and time.monotonic() < until_s:
+            time.sleep(ANSWER_CHECK_S)
+
     def wait_for_answer(self) -> None:
         """Wait until it is known whether this process leads, or ``FIRST_ANSWER_S`` has passed since the start."""
         if not self._answered.is_set():
+            self._fork_wait.end()
             self._first_answer.wait()
 
     async def await_answer(self) -> None:
@@ -111,6 +123,7 @@ class Candidate:
         self._answer_waiters.add(wake)
         try:
             if not self._answered.is_set():
+                self._fork_wait.end()
                 await answered.wait()
         finally:
             self._answer_waiters.remove(wake)
@@ -150,6 +163,7 @@ class Candidate:
             elif (error := sys.exception()) is not None:
                 lease._inner._interrupt(Interruption.by(error))
         call_on_loop(self._loop, self._closed.set)
+        self._fork_wait.end()
         self._wake()
         here = threading.get_ident()
         if not any(job.thread == here or job is self._caller.get() for job in self._running_jobs()):

@@ -68,7 +68,8 @@ class Elector:
     def start(self) -> None:
         """Compete in this process, and return at once. Call it where the scheduler starts, which is after any fork.
 
-        A second call has no effect, unless :meth:`close` has ended the first.
+        A second call has no effect, unless :meth:`close` has ended the first. If uWSGI has yet to fork its workers, the
+        process competes once it has, or when the Elector is first used.
 
         Raises:
             ConfigError: ``tls`` or ``token`` is invalid, or :meth:`close` is still waiting for a job.
@@ -102,7 +103,10 @@ class Elector:
     @property
     def is_leader(self) -> bool:
         """Whether a job would run now. Use it only for display, because it does not delay a handover."""
-        return self._candidate is not None and self._candidate.is_leader
+        if (candidate := self._candidate) is None:
+            return False
+        candidate.catch_up()
+        return candidate.is_leader
 
     @property
     def lease(self) -> Lease:
@@ -114,7 +118,9 @@ class Elector:
             LeaseLost: This process has not led since :meth:`start`.
             ConfigError: :meth:`start` was not called in this process.
         """
-        if (lease := self._started().lease) is None:
+        candidate = self._started()
+        candidate.catch_up()
+        if (lease := candidate.lease) is None:
             raise LeaseLost(
                 f"{self._name}: this process has not led; use `lease` only in a job, and put `only` below the "
                 "scheduler's decorator, or the job runs on every replica"
