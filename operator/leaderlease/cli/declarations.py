@@ -144,7 +144,9 @@ async def _apply(client: "Client", exported: dict[str, Spec]) -> list[str]:
     try:
         answers = await _for_each(list(exported), stays_closed)
     except LeaderLeaseError as error:
-        raise type(error)(f"{error}. Part of the file may have been applied; you can retry the command") from error
+        # A new error would lose the attributes of this one, from which the command derives its hints.
+        error.args = (f"{error}. Part of the file may have been applied; you can retry the command",)
+        raise
     return [name for name, is_closed in zip(exported, answers, strict=True) if is_closed]
 
 

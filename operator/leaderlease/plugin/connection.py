@@ -104,18 +104,26 @@ class ForwardedConnection(Connection):
         text = "; ".join(f"{', '.join(names)}: {reason}" for reason, names in groups.items())
         return ConnectionFailed(f"could not connect to {text}", found)
 
+    def _with_pods(self, pods: Sequence[str], error: ConnectionFailed) -> ConnectionFailed:
+        """Return an error of the SDK with pods in the place of local ports."""
+        named = self.failure(pods, error.reasons)
+        addresses = {pod: self.forwards[pod].address for pod in pods}
+        named.cause = error.cause
+        named.causes = {pod: error.causes[address] for pod, address in addresses.items() if address in error.causes}
+        return named
+
     def name_pods_in_log(self, record: logging.LogRecord) -> bool:
         """A log filter that rewrites the SDK's warning about a long outage, which names local ports."""
         if isinstance(record.args, tuple):
             record.args = tuple(
-                self.failure(self.endpoints, one.reasons) if isinstance(one, ConnectionFailed) else one
+                self._with_pods(self.endpoints, one) if isinstance(one, ConnectionFailed) else one
                 for one in record.args
             )
         return True
 
     async def _connect(self, pods: Sequence[str]) -> Client:
         """Connect, and try again while handshakes are merely slow."""
-        reasons: Mapping[str, str] = {}
+        latest = ConnectionFailed(NO_ANSWER)
         try:
             async with asyncio.timeout(self.timeout_s):
                 while True:
@@ -123,12 +131,12 @@ class ForwardedConnection(Connection):
                     try:
                         return await self.client(pods).__aenter__()
                     except ConnectionFailed as error:
-                        reasons = error.reasons
+                        latest = error
                         is_starting = not all(self.forwards[pod].settled.is_set() for pod in pods)
                         if not is_starting and CauseCode.UNREACHABLE not in error.causes.values():
                             raise
         except TimeoutError:
-            raise self.failure(pods, reasons) from None
+            raise self._with_pods(pods, latest) from None
 
     @contextlib.contextmanager
     def _naming_pods(self, pods: Sequence[str]) -> Iterator[None]:
@@ -137,4 +145,4 @@ class ForwardedConnection(Connection):
         except ConnectionFailed as error:
             if not any(self.forwards[pod].address in error.reasons for pod in pods):
                 raise
-            raise self.failure(pods, error.reasons) from None
+            raise self._with_pods(pods, error) from None

@@ -519,6 +519,14 @@ def test_name_that_is_not_declared_raises_in_each_call_until_it_is_declared(star
     assert len(warnings(caplog, name)) == 2
 
 
+def test_each_call_raises_its_own_refusal_with_the_cause_and_the_field(start, admin, name):
+    admin.declare(name, duration=LONG_LEASE, identities=["bob"])
+    leader = start()
+    first, second = (pytest.raises(LeaseRefused, term_of, leader).value for _ in range(2))
+    assert (first.cause, first.field) == (second.cause, second.field) == ("NotAdmitted", "identities")
+    assert first is not second
+
+
 def test_paused_lease_skips_calls_and_says_why(start, admin, name, caplog):
     admin.declare(name, duration=LONG_LEASE, mode="Paused")
     leader = start()

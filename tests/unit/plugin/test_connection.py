@@ -2,6 +2,8 @@
 
 import logging
 
+import pytest
+
 from leaderlease.errors import ConnectionFailed
 from leaderlease.node.engine.requests.auth import _NO_POD
 from leaderlease.plugin.connection import ForwardedConnection
@@ -31,6 +33,13 @@ def test_failure_of_the_forward_replaces_the_reason_that_the_sdk_guesses() -> No
     made.forwards["node-0"].give_up("the host is dead")
     error = made.failure(PODS[:2], {"127.0.0.1:1000": "it may require TLS", "127.0.0.1:1001": "it is waiting"})
     assert error.reasons == {"node-0": "the host is dead", "node-1": "it is waiting"}
+
+
+def test_error_that_names_pods_keeps_its_causes() -> None:
+    error = ConnectionFailed("no", {"127.0.0.1:1002": "no"}, "TokenRefused", {"127.0.0.1:1002": "TokenRefused"})
+    with pytest.raises(ConnectionFailed) as raised, connection()._naming_pods(PODS):
+        raise error
+    assert (raised.value.cause, raised.value.causes) == ("TokenRefused", {"node-2": "TokenRefused"})
 
 
 def test_warning_about_an_outage_names_pods() -> None:

@@ -8,6 +8,7 @@ lease for new calls and then looks for registered ones. So at least one of them 
 import asyncio
 import atexit
 import contextlib
+import copy
 import logging
 import os
 import sys
@@ -132,7 +133,7 @@ class Candidate:
     def admit(self, name: str, loop: asyncio.AbstractEventLoop | None) -> Iterator[bool]:
         """Yield whether a call may run. If so, the lease is not released before the block ends."""
         if (refusal := self._refusal) is not None:
-            raise type(refusal)(str(refusal))
+            raise copy.copy(refusal)  # Calls must not share a traceback.
         job, outer = _Job(name, threading.get_ident(), loop), self._caller.get()
         if outer not in self._jobs and not self.is_leader:
             yield False
