@@ -4,6 +4,7 @@
 - Once a majority has confirmed the lease, a silent node delays each round of questions by at most
   ``STRAGGLERS_S``.
 - A node before 0.8.0 reports no details. The answer then has a note, and lacks only what that node cannot tell.
+- The record of a scheduled job is read beside the details. A node that cannot report it still explains the lease.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ import msgspec
 from leaderlease.cli.announced import ask_announced, with_endpoints
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.survey import ask_standings, stop_asking
-from leaderlease.client.queries import read_details
+from leaderlease.client.queries import read_details, read_record
 from leaderlease.client.sdk import Client
 from leaderlease.diagnosis.explanation import Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts
@@ -27,16 +28,22 @@ from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.net.reasons import NO_MAJORITY, reason_at
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, Details, LeaseInfo, NodeStatus
+from leaderlease.wire.session.periods import FAILED, NO_STEP, JobRecord
 from leaderlease.wire.session.queries import ASKED
 
 STRAGGLERS_S: Final = 1.5
 NAMES_TIMEOUT_S: Final = 2.0
 """How long the search for similar names may list leases."""
+RECORD_TIMEOUT_S: Final = 1.5
+"""How long a node may take for the record of a job. It needs longer only while the members disagree."""
 IN_TRANSITION: Final = "in transition"
 
 
 class _Answer(msgspec.Struct, frozen=True):
-    """What one node has said. ``details`` is None unless the node has read the lease from a majority."""
+    """What one node has said. ``details`` is None unless the node has read the lease from a majority.
+
+    ``record`` is None if the node has not answered that question. One before 0.13.0 counts as having an empty record.
+    """
 
     endpoint: str
     status: NodeStatus | None = None
@@ -45,6 +52,7 @@ class _Answer(msgspec.Struct, frozen=True):
     is_old: bool = False
     failure: str = ""
     parts: Parts | None = None
+    record: JobRecord | None = None
 
 
 async def ask_nodes(connection: Connection, name: str) -> Facts:
@@ -87,6 +95,7 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         name=name,
         lease=lease,
         parts=_best_parts([latest, *confirmed]),
+        record=max((one.record for one in confirmed if one.record), key=lambda one: one.rank, default=None),
         nodes=tuple(NodeFacts(one.endpoint, one.status, failure=one.failure) for one in answers),
         unasked=tuple(unasked),
         applicants=tuple(who for one in details for who in one.applicants),
@@ -128,20 +137,34 @@ async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer
                 return _Answer(endpoint, status, failure=NO_MAJORITY)
             info = await client.get(name)
             try:
-                details = await read_details(client, name)
+                details, record = await asyncio.gather(read_details(client, name), _read_record(client, name))
             except LeaseRefused:
                 return _Answer(endpoint, status, info, await _details_at_old_node(client, name, info), is_old=True)
+            if record is not None and NO_STEP < record.step < FAILED and (info is None or info.holder is None):
+                # The job may have started between the two reads. It would then be reported as unfinished.
+                info = await client.get(name)
+                record = await _read_record(client, name)
             parent, part = split_part(name)
             spec = details.spec
             is_vacant = info is None or info.holder is None
             if spec is not None and (spec.shards and is_vacant if part else spec.is_set):
                 parts = await read_parts(client, parent, spec, finds_stall=not part and spec.shards > 0)
-                return _Answer(endpoint, status, info, details, parts=parts)
-            return _Answer(endpoint, status, info, details)
+                return _Answer(endpoint, status, info, details, parts=parts, record=record)
+            return _Answer(endpoint, status, info, details, record=record)
     except (ConfigError, LeaseRefused):
         raise
     except LeaderLeaseError as error:
         return _Answer(endpoint, status, failure=reason_at(endpoint, error))
+
+
+async def _read_record(client: Client, name: str) -> JobRecord | None:
+    try:
+        async with asyncio.timeout(RECORD_TIMEOUT_S):
+            return await read_record(client, name)
+    except LeaseRefused:
+        return JobRecord()
+    except (LeaderLeaseError, TimeoutError):
+        return None
 
 
 async def _details_at_old_node(client: Client, name: str, info: LeaseInfo | None) -> Details:
@@ -194,6 +217,8 @@ def _notes(confirmed: list[_Answer], unasked: list[str]) -> tuple[str, ...]:
         notes.append(f"candidates at {', '.join(unasked)} are not listed: no answer, or not among the endpoints")
     if any(one.info is not None and len(one.info.candidates) >= CANDIDATES_SHOWN for one in confirmed):
         notes.append(f"a node lists only its first {CANDIDATES_SHOWN} candidates")
+    if all(one.record is None and not one.is_old for one in confirmed):
+        notes.append("no node has said in time whether this is a scheduled job; repeat the command")
     if any(one.is_old for one in confirmed):
         notes.append("nodes before 0.8.0 report no refused candidates, earlier terms, lock delay or --auto-declare")
     return tuple(notes)

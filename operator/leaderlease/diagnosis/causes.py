@@ -30,6 +30,11 @@ SET_MISMATCH: Final = "SetMismatch"
 OWNER_SILENT: Final = "OwnerSilent"
 DRAIN_STUCK: Final = "DrainStuck"
 
+# A scheduled job between two runs.
+JOB_SUCCEEDED: Final = "JobSucceeded"
+JOB_FAILED: Final = "JobFailed"
+JOB_UNFINISHED: Final = "JobUnfinished"
+
 # A lease that replaces a Kubernetes Lease.
 API_SERVER_ELECTS: Final = "ApiServerElects"
 WAITING_FOR_HOLDER: Final = "WaitingForHolder"

@@ -16,6 +16,7 @@ from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, w
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
+from leaderlease.diagnosis.jobs import between_runs, job_of, job_summary
 from leaderlease.diagnosis.quorum import quorum_cause
 from leaderlease.diagnosis.refusals import relayed_causes
 from leaderlease.diagnosis.seal import (
@@ -66,8 +67,10 @@ def explain(facts: Facts) -> Explanation:
         cause = _set_cause(facts, lease, spec, candidates)
     else:
         cause = _lease_cause(facts, lease, candidates)
-    if spec is not None and (spec.keys or (facts.part and facts.parts is None)):
-        # Nothing is wrong with a pod that does not ask for this part, or for any key.
+    if (job := job_of(facts)) is not None:
+        cause = replace(cause, message=f"{cause.message}; {job_summary(job, now_ms=facts.now_ms)}")
+    if job is not None or (spec is not None and (spec.keys or (facts.part and facts.parts is None))):
+        # Nothing is wrong with a pod that does not ask for this job or part, or for any key.
         candidates = [(name, one) for name, one in candidates if one.reason != causes.UNKNOWN]
     holder = lease.holder if lease is not None and cause.reason == causes.HELD else None
     term = lease.term if lease is not None else 0
@@ -88,6 +91,7 @@ def explain(facts: Facts) -> Explanation:
         candidates=tuple(Candidate(name, one.reason, one.message) for name, one in candidates),
         transitions=without_api_server_time(facts, terms),
         notes=(*facts.notes, *_endpoint_notes(facts, cause), *endpoints.gate_notes(facts, cause)),
+        job=job,
     )
 
 
@@ -171,6 +175,8 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
         return _locks_waiting(facts, era)
     if waiting or lease.is_changing:
         return _electing(facts, waiting)
+    if (job := job_of(facts)) is not None:
+        return _despite(between_runs(job), candidates)
     return _candidates_cause(facts, lease, candidates)
 
 
@@ -198,6 +204,8 @@ def _part_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     waiting = [who.identity for who in facts.applicants or () if not who.refusal]
     if waiting or lease.is_changing:
         return _electing(facts, waiting)
+    if (job := job_of(facts)) is not None:
+        return _despite(between_runs(job), candidates)
     return _despite(Cause(causes.FREE, f"nobody holds or waits for this {'key' if spec.keys else 'seat'}"), candidates)
 
 

@@ -40,17 +40,33 @@ class Term(msgspec.Struct, frozen=True):
     leaderless_ms: int | None = None
 
 
+class Job(msgspec.Struct, frozen=True, kw_only=True):
+    """The latest period in which a scheduled job has started. Times are on the wall clock in milliseconds.
+
+    Attributes:
+        result: ``Succeeded`` or ``Failed``. Without a result, ``Running`` while the lease is held, else ``Unfinished``.
+        starts: How often the job has started in that period. None once there is a result.
+        succeeded_at_ms: The latest success in any period, or None if there was none.
+    """
+
+    period_start_ms: int
+    result: str
+    starts: int | None
+    succeeded_at_ms: int | None
+
+
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     """Who holds a lease, or why nobody does.
 
     Attributes:
-        reason: ``Held``, ``Healthy`` for a set, or the cause that must be removed first.
+        reason: ``Held``, ``Healthy`` for a set, ``JobSucceeded``, or the cause that must be removed first.
         advice: What to do next. It ends with ``command``, if there is one.
         command: The next command to run, quoted for a POSIX shell. May be empty.
         holder: The current leader, or None if nobody is known to lead.
         term: The latest known term, or 0.
         transitions: The recent terms, newest first.
         notes: Facts that could not be read, and why.
+        job: None unless a scheduled job with this name is known to have started.
     """
 
     name: str
@@ -63,3 +79,4 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     candidates: tuple[Candidate, ...] = ()
     transitions: tuple[Term, ...] = ()
     notes: tuple[str, ...] = ()
+    job: Job | None = None

@@ -7,6 +7,7 @@ from leaderlease.diagnosis.explanation import Leader, Term
 from leaderlease.diagnosis.sets import Parts
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec, Transition
+from leaderlease.wire.session.periods import JobRecord
 from leaderlease.wire.standing import Standing
 
 
@@ -211,6 +212,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         name: The lease, as ``namespace/name`` or ``namespace/name/part``.
         lease: None if the lease could not be read. A part has the declaration of its set.
         parts: The holders in a set, or in the set of a shard. None if they are unknown.
+        record: The record of a scheduled job with this name. None if it is unknown.
         wanted: The declaration that the LeaderLease asks for, if that is known.
         nodes: The nodes that were asked.
         unasked: The members whose candidates are unknown.
@@ -236,6 +238,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     lease: LeaseFacts | None = None
     parts: Parts | None = None
+    record: JobRecord | None = None
     wanted: Spec | None = None
     nodes: tuple[NodeFacts, ...] = ()
     unasked: tuple[str, ...] = ()

@@ -6,7 +6,7 @@ import { terms } from "./timeline.js";
 
 const PERIOD_MS = 500;
 const TONES = { Held: "good", Waiting: "quiet" };
-const SOUND = ["Held", "Healthy", "Free"];
+const SOUND = ["Held", "Healthy", "Free", "JobSucceeded"];
 
 export class LeasePane {
   #store;
