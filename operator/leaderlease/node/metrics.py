@@ -4,6 +4,7 @@
 - Per-lease series are exported for at most ``LEASE_SERIES_MAX`` leases. ``lease_series_dropped`` reports how many
   leases were omitted.
 - A set has series for the sums over its parts, and neither a leader nor a term. A part has no series (P5).
+- The exception is the record of a scheduled job, for at most ``JOB_SERIES_MAX`` jobs. Further ones count as omitted.
 """
 
 import platform
@@ -23,6 +24,8 @@ from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.histogram import Durations
 from leaderlease.node.engine.members.changes import MemberChanges
+from leaderlease.node.engine.requests.parts import name_refusal
+from leaderlease.node.engine.requests.periods import JOBS_MAX
 from leaderlease.node.engine.requests.sessions import Sessions
 from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, View
 from leaderlease.node.engine.views.signs import timer_start_ms
@@ -31,8 +34,13 @@ from leaderlease.paxos.acceptor import Register
 from leaderlease.paxos.register import LEASE, lease_name
 from leaderlease.version import __version__
 from leaderlease.wire.session import Spec
+from leaderlease.wire.session.periods import FAILED, SUCCEEDED, JobRecord
 
 LEASE_SERIES_MAX: Final = 500
+JOB_SERIES_MAX: Final = 2 * JOBS_MAX
+"""One declaration that has used up its records leaves as many series for all others."""
+JOB_RESULTS: Final = {FAILED: 1, SUCCEEDED: 2}
+"""The values of ``job_result``, which is 0 for every other step."""
 PREFIX: Final = "leaderlease_"
 QUORUM_AVAILABLE_HELP: Final = "1 if this node can reach a majority."
 SEAT_SILENT_MS: Final = 11_000
@@ -72,7 +80,9 @@ class NodeCollector(Collector):
             return
         yield from _counters(sessions)
         yield from _quorum(self._node, sessions)
-        yield from _leases(sessions)
+        jobs = _declared_jobs(sessions)
+        yield from _jobs(islice(jobs, JOB_SERIES_MAX))
+        yield from _leases(sessions, jobs_dropped=sum(1 for _ in jobs))
         stats = sessions.driver.stats
         storage = sessions.driver.storage
         stats.committed(storage.fsync_seconds())
@@ -187,7 +197,27 @@ def _certificates(files: Reloader) -> Iterator[Metric]:
     yield _counter("certificate_reloads", "Reloads of renewed certificates.", files.reloads)
 
 
-def _leases(sessions: Sessions) -> Iterator[Metric]:
+def _declared_jobs(sessions: Sessions) -> Iterator[tuple[str, JobRecord]]:
+    """Yield the records of the jobs whose names can still be used. Nothing removes the others."""
+    for name, record in sessions.periods.stored():
+        spec = sessions.declarations.effective(name)
+        if spec is not None and name_refusal(name, spec, is_pod=False) is None:
+            yield name, record
+
+
+def _jobs(records: Iterable[tuple[str, JobRecord]]) -> Iterator[Metric]:
+    jobs = [(record, _labels(LEASE + name)) for name, record in records]
+    text = "Start of the latest period in which the job has started, in Unix seconds."
+    yield _gauge("job_period_start_timestamp_seconds", text, [(one.start_s, labels) for one, labels in jobs])
+    text = "Result of the job in that period: 0 if there is none yet, 1 for a failure, 2 for a success."
+    yield _gauge("job_result", text, [(JOB_RESULTS.get(one.step, 0), labels) for one, labels in jobs])
+    # With a value of 0, a rule about the age of the latest success would fire during the first run.
+    successes = [(one.succeeded_s, labels) for one, labels in jobs if one.succeeded_s]
+    text = "Time of the job's latest success, in Unix seconds; missing until the first one."
+    yield _gauge("job_last_success_timestamp_seconds", text, successes)
+
+
+def _leases(sessions: Sessions, *, jobs_dropped: int) -> Iterator[Metric]:
     driver = sessions.driver
     now_ms = driver.ports.now_ms()
     waiting = {key: len(lease.queue) for key, lease in sessions.leases.states.items() if lease.queue}
@@ -228,7 +258,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     refusals = [(refused.get(key, 0), _labels(key)) for key in chain(singles, shown_sets)]
     yield _gauge("candidates_waiting", "Candidates that wait for the lease at this node.", candidates)
     yield _gauge("candidates_refused", "Candidates that this node has refused in the last minute.", refusals)
-    dropped = max(0, len(sets) - LEASE_SERIES_MAX)
+    dropped = jobs_dropped + max(0, len(sets) - LEASE_SERIES_MAX)
     # The totals include parts, so they tell something only when single leases have used up the series.
     if len(singles) == LEASE_SERIES_MAX and declarations.is_automatic:
         dropped += max(0, held + vacant - LEASE_SERIES_MAX)
@@ -236,7 +266,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
         dropped += max(0, held - held_in.total() + len(wanted) - LEASE_SERIES_MAX) + sum(1 for _ in idle)
     yield _gauge(
         "lease_series_dropped",
-        f"Leases without series of their own, because only {LEASE_SERIES_MAX} have them.",
+        f"Leases and jobs without series of their own, because only {LEASE_SERIES_MAX} and {JOB_SERIES_MAX} have them.",
         dropped,
     )
 

@@ -71,6 +71,7 @@ class Row:
 HEALTHY = {
     "healthy and idle": Row(happenings.nothing),
     "healthy with busy keys and moving shards": Row(happenings.keys_are_busy_and_shards_move),
+    "healthy with a scheduled job": Row(happenings.a_job_runs_every_minute),
     "an ordinary failover": Row(happenings.the_leader_crashes),
     "a rolling upgrade": Row(happenings.everything_is_upgraded),
 }

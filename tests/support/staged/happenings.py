@@ -6,7 +6,8 @@ import shutil
 from functools import partial
 
 from leaderlease import Client, Lease
-from support.staged.shop import NAMESPACE, NODES, SHARD_COUNT, Shop
+from leaderlease.client.periods import Job, JobCall
+from support.staged.shop import ENDPOINTS, KEYS, NAMESPACE, NODES, SHARD_COUNT, Shop
 
 EXPORTS = "exports"
 """A further set of shards, whose owners use the SDK."""
@@ -29,6 +30,29 @@ def keys_are_busy_and_shards_move(shop: Shop) -> None:
         shop.wait(2 * POD_START_S)
         assert shop.shards_of(pod)
         shop.stop(pod)
+
+
+def a_job_runs_every_minute(shop: Shop) -> None:
+    async def call(identity: str) -> None:
+        job = Job(name=f"{NAMESPACE}/{KEYS}/report", identity=identity, length_s=60, wait_s=60, at_most_once=False)
+        client = Client(ENDPOINTS, name=identity)
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(client.close)
+            one = JobCall(job, client, lambda level, text: None)
+            if (lease := await one.begin()) is not None:
+                await asyncio.sleep(POD_START_S)
+                await one.finish(lease, is_success=True)
+                await lease.release()
+                runs.append(identity)
+
+    async def schedule(identity: str) -> None:
+        while True:
+            await asyncio.gather(call(identity), asyncio.sleep(60))
+
+    runs: list[str] = []
+    for identity in ("cron-0", "cron-1"):
+        shop.laptop.start(schedule(identity))
+    shop.until("the job has run", lambda: runs)
 
 
 def the_leader_crashes(shop: Shop) -> None:
