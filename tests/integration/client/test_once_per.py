@@ -372,6 +372,15 @@ def test_name_that_no_declaration_provides_is_refused(wrong, cause):
     assert caught.value.cause == cause
 
 
+def test_why_names_a_refused_caller(admin, monkeypatch):
+    monkeypatch.setenv("POD_NAME", "web-7")
+    admin.declare("shop/single", duration=LONG_LEASE)
+    with pytest.raises(LeaseRefused):
+        once_per("1h", "shop/single/report")(never)()
+    command = [sys.executable, "-m", "leaderlease", "why", "shop/single"]
+    names(subprocess.run(command, capture_output=True, text=True).stdout, "web-7")
+
+
 def test_permanent_lock_is_refused_before_it_is_taken(job, admin):
     name = f"shop/lock-{next(NUMBERS)}"
     admin.declare(name, duration="never")
