@@ -374,10 +374,10 @@ def test_name_that_no_declaration_provides_is_refused(wrong, cause):
 
 def test_why_names_a_refused_caller(admin, monkeypatch):
     monkeypatch.setenv("POD_NAME", "web-7")
-    admin.declare("shop/single", duration=LONG_LEASE)
+    admin.declare("shop/others", keys=True, duration=LONG_LEASE)
     with pytest.raises(LeaseRefused):
-        once_per("1h", "shop/single/report")(never)()
-    command = [sys.executable, "-m", "leaderlease", "why", "shop/single"]
+        once_per("1h", "shop/others")(never)()
+    command = [sys.executable, "-m", "leaderlease", "why", "shop/others"]
     names(subprocess.run(command, capture_output=True, text=True).stdout, "web-7")
 
 
