@@ -414,6 +414,106 @@ def test_exit_counts_the_wait_of_a_block_against_that_of_an_elector(admin, name)
     assert [admin.get(one).holder is None for one in (f"{name}-block", name)] == [True, False]
 
 
+def run_with_two(admin, name, text):
+    """Like ``run_program``, with the further Elector ``later``. ``begin`` starts a job in a daemon thread."""
+    admin.declare(f"{name}-later", duration=LONG_LEASE)
+    head = f"""
+        import atexit, threading
+        from leaderlease.client import sdk
+
+        later = leaderlease.Elector("{name}-later", endpoints={admin.endpoint!r})
+
+        def begin(elector, job):
+            began = threading.Event()
+            threading.Thread(target=elector.only(lambda: (began.set(), job())), daemon=True).start()
+            began.wait()
+    """
+    output = run_program(admin, name, textwrap.dedent(head) + textwrap.dedent(text))
+    assert [admin.get(one).holder for one in (name, f"{name}-later")] == [None, None]
+    return output
+
+
+def test_exit_releases_the_leases_of_all_electors_together(admin, name):
+    """Each release waits for the other one, as both would wait for an absent quorum."""
+    program = """
+        import asyncio
+
+        release, begun = sdk.Client.release, set()
+
+        async def release_together(client, lease, **options):
+            begun.add(lease.name)
+            while len(begun) < 2:
+                await asyncio.sleep(0.01)
+            return await release(client, lease, **options)
+
+        sdk.Client.release = release_together
+        for one in (leader, later):
+            one.start()
+            one.only(int)()
+    """
+    run_with_two(admin, name, program)
+
+
+def test_exit_that_waits_for_one_job_starts_no_job_of_another_elector_but_runs_its_nested_calls(admin, name):
+    program = """
+        has_ended = threading.Event()
+
+        def first():
+            while leader.is_leader:
+                leader.lease.renew()
+            has_ended.set()
+
+        def second():
+            has_ended.wait()
+            may_call.set()
+            has_called.wait()
+            print("nested:", leader.only(lambda: leader.lease.renew())())
+
+        def tick():
+            may_call.wait()
+            print("new:", leader.only(lambda: True)())
+            has_called.set()
+
+        may_call, has_called = threading.Event(), threading.Event()
+        threading.Thread(target=tick, daemon=True).start()
+        leader.start()
+        later.start()
+        begin(leader, first)
+        begin(later, second)
+    """
+    assert run_with_two(admin, name, program) == "new: None\nnested: True\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("then", ["None", "leader.close()"])
+def test_exit_handler_between_two_starts_runs_after_the_later_jobs_and_under_the_earlier_lease(admin, name, then):
+    program = f"""
+        def job():
+            while later.is_leader:
+                later.lease.renew()
+            later.lease.check(0.5)
+            print("job")
+
+        leader.start()
+        atexit.register(lambda: (leader.only(print)("handler"), {then}))
+        later.start()
+        begin(later, job)
+    """
+    assert run_with_two(admin, name, program) == "job\nhandler\n"
+
+
+@pytest.mark.slow
+def test_exit_waits_for_the_release_of_the_one_elector_that_is_still_open(admin, name):
+    program = """
+        for one in (leader, later):
+            one.start()
+            one.only(int)()
+        leader.close()
+        later.only(lambda: later.lease.check(0.5))()
+    """
+    run_with_two(admin, name, program)
+
+
 def test_forked_child_neither_runs_jobs_nor_releases_and_can_start_its_own_candidate(admin, name):
     program = """
         import os, sys
@@ -522,9 +622,12 @@ def test_name_that_is_not_declared_raises_in_each_call_until_it_is_declared(star
 def test_each_call_raises_its_own_refusal_with_the_cause_and_the_field(start, admin, name):
     admin.declare(name, duration=LONG_LEASE, identities=["bob"])
     leader = start()
-    first, second = (pytest.raises(LeaseRefused, term_of, leader).value for _ in range(2))
-    assert (first.cause, first.field) == (second.cause, second.field) == ("NotAdmitted", "identities")
-    assert first is not second
+    with pytest.raises(LeaseRefused) as first:
+        term_of(leader)
+    with pytest.raises(LeaseRefused) as second:
+        term_of(leader)
+    assert (first.value.cause, first.value.field) == ("NotAdmitted", "identities")
+    assert first.value is not second.value
 
 
 def test_paused_lease_skips_calls_and_says_why(start, admin, name, caplog):

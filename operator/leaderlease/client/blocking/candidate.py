@@ -16,7 +16,7 @@ import threading
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -52,6 +52,25 @@ class _Job:
     name: str
     thread: int
     loop: asyncio.AbstractEventLoop | None
+
+
+@dataclass(slots=True)
+class _Exit:
+    """What the candidates share at the exit, so that their waits overlap. A forked child inherits it.
+
+    Attributes:
+        pending: The candidates whose handlers of ``atexit`` have yet to end, in the order of their starts.
+        releasing: The candidates whose jobs have ended during the exit.
+        waiting_process: The ID of this process while the exit waits for the jobs of a candidate.
+    """
+
+    has_begun: bool = False
+    pending: "dict[Candidate, None]" = field(default_factory=dict)
+    releasing: "list[Candidate]" = field(default_factory=list)
+    waiting_process: int | None = None
+
+
+_exit: Final = _Exit()
 
 
 class CandidateClient(Client):
@@ -93,13 +112,24 @@ class Candidate:
         self._fork_wait = ForkWait(self._loop)
         self._first_answer = Call(self._loop, self._await_answer())
         self._running = Call(self._loop, self._run())
-        atexit.register(self.close, is_exiting=True)
+        _exit.pending[self] = None
+        atexit.register(self._close_at_exit)
 
     # --- in the application's threads ------------------------------------------------------------------------
 
     @property
     def is_leader(self) -> bool:
         """Whether a new call would run."""
+        if _exit.waiting_process == self.process:
+            # The exit would wait for each new job in turn. A running job of another candidate may need this call.
+            others = (one for one in _exit.pending.copy() if one is not self)
+            if not any(one._caller.get() in one._jobs for one in others):
+                return False
+        return self._keeps_lease
+
+    @property
+    def _keeps_lease(self) -> bool:
+        """Whether the lease is valid, and no handover has begun."""
         lease = self.lease
         if lease is None or not self._is_leading or self.is_closing:
             return False
@@ -151,15 +181,43 @@ class Candidate:
             with contextlib.suppress(ValueError):  # An abandoned coroutine is collected in another context.
                 self._caller.reset(token)
 
-    def close(self, *, is_exiting: bool = False) -> None:
+    def close(self) -> None:
         """Admit no new call, and wait for the release, unless that would wait for this thread."""
+        if os.getpid() == self.process and self._begin_to_close():
+            self._wait_for_end()
+            if not _exit.has_begun:  # Otherwise, later candidates rely on this handler to wait for their releases.
+                atexit.unregister(self._close_at_exit)
+                _exit.pending.pop(self, None)
+
+    def _close_at_exit(self) -> None:
+        """Wait for this candidate's jobs, and leave the wait for all releases to the handler that runs last.
+
+        One handler for all candidates was rejected. A handler of the application that was registered between two starts
+        must run after the jobs of the later candidate, and can still call a job of the earlier one.
+        """
         if os.getpid() != self.process:
             return
+        _exit.has_begun = self._is_exiting = True
+        pending = [one for one in _exit.pending.copy() if one.process == self.process]
+        try:
+            _exit.waiting_process = self.process
+            if self._begin_to_close():
+                Call(self._loop, self._await_jobs()).wait()
+                _exit.releasing.append(self)
+        finally:
+            _exit.waiting_process = None
+            _exit.pending.pop(self, None)
+        if self not in pending[1:]:  # Handlers run in the reverse order of the starts.
+            for candidate in _exit.releasing:
+                if candidate.process == self.process:
+                    candidate._wait_for_end()
+
+    def _begin_to_close(self) -> bool:
+        """Admit no new call, and begin the handover. Return whether this thread can wait for it."""
         self.is_closing = True
-        self._is_exiting |= is_exiting
         if (lease := self.lease) is not None:
             # The application can call this from a ``finally``, or from its own handler of ``atexit``.
-            if is_exiting or not threading.main_thread().is_alive():
+            if self._is_exiting or not threading.main_thread().is_alive():
                 lease._inner._interrupt(Interruption.at_exit())
             elif (error := sys.exception()) is not None:
                 lease._inner._interrupt(Interruption.by(error))
@@ -167,11 +225,11 @@ class Candidate:
         self._fork_wait.end()
         self._wake()
         here = threading.get_ident()
-        if not any(job.thread == here or job is self._caller.get() for job in self._running_jobs()):
-            self._running.wait()
-            self._client._stop()
-            if not is_exiting:
-                atexit.unregister(self.close)
+        return not any(job.thread == here or job is self._caller.get() for job in self._running_jobs())
+
+    def _wait_for_end(self) -> None:
+        self._running.wait()
+        self._client._stop()
 
     def _wake(self) -> None:
         if os.getpid() == self.process:  # A child shares the socket that wakes the parent's loop.
@@ -262,7 +320,7 @@ class Candidate:
         self._answered.set()
         fields = about(self._name, term=lease.term, holder=lease.identity)
         logger.info("%s: leading under term %d", self._name, lease.term, extra=fields)
-        while self.is_leader:
+        while self._keeps_lease:
             self._changed.clear()
             await self._changed.wait()
         if inner._is_lost:
@@ -282,12 +340,15 @@ class Candidate:
                 ", ".join(names),
                 extra=about(self._name),
             )
+        await self._await_jobs()
+        # Any earlier call may have raised an exception, and left a thread or a request behind.
+        lease._interrupt(Interruption("the Elector hands over"))
+        if await lease._wait_for_work():
+            await lease.release(lease.successor)
+
+    async def _await_jobs(self) -> None:
         while self._running_jobs():
             self._changed.clear()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(LOOP_CHECK_S):
                     await self._changed.wait()
-        # Any earlier call may have raised an exception, and left a thread or a request behind.
-        lease._interrupt(Interruption("the Elector hands over"))
-        if await lease._wait_for_work():
-            await lease.release(lease.successor)

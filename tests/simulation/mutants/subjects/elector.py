@@ -4,13 +4,13 @@ from simulation.mutants.mutant import Mutant
 
 MUTANTS = (
     Mutant("an Elector releases under a running job", "H23", "Candidate._hand_over",
-           "while self._running_jobs():", "while False:",
+           "await self._await_jobs()", "pass",
            ("test_h23_step_down_skips_new_calls_and_waits_for_the_running_one",
             "test_h23_close_waits_for_the_running_call")),
     Mutant("an Elector releases before the time that check has allowed", "H23", "Candidate._hand_over",
            "await lease._wait_for_work()", "True",
            ("test_h23_release_waits_for_the_time_that_check_has_allowed",)),
-    Mutant("an Elector waits for any checked time at the exit", "H23", "Candidate.close",
+    Mutant("an Elector waits for any checked time at the exit", "H23", "Candidate._begin_to_close",
            "lease._inner._interrupt(Interruption.at_exit())", "pass",
            ("test_exit_counts_the_wait_of_a_block_against_that_of_an_elector",)),
     Mutant("an Elector admits a call that registered after the handover", "H23", "Candidate.admit",
