@@ -21,6 +21,8 @@ from leaderlease.background.greenlets import native_lock
 
 LOOK_S: Final = 0.5
 """How often the idle thread looks for workers. Each look takes the GIL for a moment."""
+OPEN_LOOK_S: Final = 2.0
+"""How often a loop that is not idle looks for workers, only to warn."""
 WAIT_MAX_S: Final = 30.0
 """The longest wait. With the option ``cheap``, uWSGI forks only at the first request."""
 NEEDED_WAIT_MAX_S: Final = 2.0
@@ -79,6 +81,19 @@ class ForkWait:
         _warn_in_master(uwsgi)  # Not earlier, because logging starts a thread too.
 
 
+def warn_if_open_at_fork(loop: asyncio.AbstractEventLoop) -> None:
+    """Warn if a loop that cannot wait still runs in uWSGI's master after the fork. Any thread may call this."""
+
+    def look() -> None:
+        if _workers(uwsgi):
+            _warn_in_master(uwsgi)
+        else:
+            loop.call_later(OPEN_LOOK_S, look)
+
+    if (uwsgi := _careless_server()) is not None:
+        loop.call_soon_threadsafe(look)
+
+
 def _careless_server() -> Any:
     """Return the module ``uwsgi`` if this process may fork its workers without Python's hooks, or else None."""
     uwsgi = sys.modules.get("uwsgi")
@@ -97,6 +112,6 @@ def _workers(uwsgi: Any) -> set[int]:
 def _warn_in_master(uwsgi: Any) -> None:
     if uwsgi.masterpid() == os.getpid() and next(_warnings) == 0:
         logger.warning(
-            "the Elector runs in uWSGI's master process, so a worker that is forked while a thread is busy can hang; "
-            "set lazy-apps, or call start() in a @postfork function"
+            "an Elector or a client runs in uWSGI's master process, so a worker that is forked while its thread is "
+            "busy can hang; set lazy-apps, or start it in a @postfork function"
         )

@@ -1,4 +1,4 @@
-"""An ``Elector`` that is started while uWSGI loads the application, which is before the fork by default."""
+"""An ``Elector`` or a client that starts while uWSGI loads the application, which is before the fork by default."""
 
 import contextlib
 import os
@@ -135,3 +135,9 @@ def test_start_after_the_fork_runs_jobs_without_a_warning(serve):
 def test_application_can_use_its_elector_before_the_fork(serve, use):
     forever = "from leaderlease.background import prefork; prefork.WAIT_MAX_S = float('inf')"
     until_said(serve(WORKERS, f"{forever}\nleader.start()\n{use}\nsay('loaded')"), "loaded")
+
+
+@pytest.mark.slow
+def test_blocking_client_that_stays_open_in_the_master_warns(serve):
+    server = serve(WORKERS, "from leaderlease import blocking; client = blocking.connect(endpoints).__enter__()")
+    until("the advice is logged", lambda: ADVICE in server.output)

@@ -17,6 +17,7 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Self, TypedDict, TypeVar, Unpack
 
+from leaderlease.background.prefork import warn_if_open_at_fork
 from leaderlease.background.threads import call_on_loop
 from leaderlease.background.worker import Worker
 from leaderlease.client import callbacks, mixing, sdk
@@ -77,7 +78,7 @@ class Client(mixing.OfBlockingClient):
         self._process = os.getpid()
         self._is_closing = False
         try:
-            self._start_loop()
+            warn_if_open_at_fork(self._start_loop())
             self._call(self._inner.__aenter__())
         except BaseException:
             self._stop()
