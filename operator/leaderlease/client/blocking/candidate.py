@@ -32,6 +32,7 @@ from leaderlease.client.queries import Duration
 from leaderlease.client.setbacks import LOST_PAUSE_S
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
+from leaderlease.wire.spec import PERMANENT
 
 T = TypeVar("T")
 FIRST_ANSWER_S: Final = 10.0
@@ -40,7 +41,6 @@ LOOP_CHECK_S: Final = 1.0
 """How soon a handover notices that the event loop of a running call has stopped for good."""
 ANSWER_CHECK_S: Final = 0.01
 """How often ``catch_up`` looks for the first answer."""
-PERMANENT: Final = "is a permanent lock, which would stay held after a crash; declare it with a duration, such as 3s"
 
 logger = logging.getLogger("leaderlease.lease")
 
