@@ -7,6 +7,7 @@ from simulation.mutants.subjects import (
     elector,
     endpoint,
     holding,
+    jobs,
     locks,
     members,
     outcomes,
@@ -32,6 +33,7 @@ MUTANTS = tuple(
         sets_at_nodes,
         sidecar_shards,
         write_gate,
+        jobs,
     )
     for mutant in subject.MUTANTS
 )
