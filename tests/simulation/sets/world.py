@@ -5,24 +5,18 @@ run. A part is an ordinary lease, so those faults need not be repeated here.
 """
 
 import asyncio
-import itertools
 import random
-import secrets
-from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any
 
-import pytest
-
-import leaderlease
 from leaderlease import Client, LeaderLeaseError, OutcomeUnknown
 from simulation.sets.contests import CONTESTED, DURATION, Contests
-from simulation.sets.machines import NODES, SPARES, Machines
+from simulation.sets.machines import Machines
 from simulation.sets.referee import Referee
+from simulation.sets.stage import FAULTS_S, FINISH_S, Stage, run_stage
 from support.checkers.history import Violation
-from support.served import endpoint, simulate
-from support.virtual_time import TEST_MAX_S, elapsed_ms
+from support.served import endpoint
+from support.virtual_time import elapsed_ms
 
 SHARDS = "shop/queues"
 LOCKS = "shop/jobs"
@@ -30,45 +24,24 @@ KEYS = ("a", "B.2", "seat-0")
 LOCKERS = ("locker-0", "locker-1")
 CONTENDERS = ("contender-0", "contender-1", "contender-2")
 CANDIDATES_MAX = 6
-FAULTS_S = 30
 SETTLING_S = 15
 """With twice the duration, the time after the last fault by which the shards must be owned and even."""
 QUIET_S = 12
 """How long no shard may move after that. Every candidate reads the declaration in this time."""
-RETRY_S = 0.5
-FINISH_S = 60
-"""The time in which the administrators' last calls must succeed."""
 
 
-class World:
+class World(Stage):
     """The applications, administrators and faults of one run."""
 
     def __init__(self, machines: Machines, chance: random.Random) -> None:
-        self.machines = machines
-        self.chance = chance
-        self.referee = Referee()
+        super().__init__(machines, chance)
         self.count = chance.choice((1, 2, 3, 5, 5, 8, 8, 16, 16, 64))
         self.duration_s = chance.choice((2, 3, 3, 5))
         self.lock_delay_s = chance.choice((0, 0, 1))
         self._contests = Contests(machines, self.referee, chance)
         self._candidates: dict[str, asyncio.Task[None]] = {}
-        self._numbers = itertools.count()
-        self._tasks: list[asyncio.Task[None]] = []
         machines.delay(chance.choice((1, 1, 5, 20)))
         machines.write_ms = chance.choice((1, 1, 10))
-
-    async def run(self) -> Referee:
-        """Run the faults, and then all checks."""
-        try:
-            await self._run()
-        finally:
-            for task in self._tasks:
-                task.cancel()
-            # An application or administrator that has failed explains whatever else went wrong.
-            for result in await asyncio.gather(*self._tasks, return_exceptions=True):
-                if isinstance(result, Exception):
-                    raise result
-        return self.referee
 
     async def _run(self) -> None:
         referee = self.referee
@@ -117,34 +90,6 @@ class World:
             if lease.duration != self.duration_s:
                 raise Violation(f"declaration: member {member} grants a key for {lease.duration} s")
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
-        self._tasks.append(asyncio.create_task(work))
-        return self._tasks[-1]
-
-    def _endpoints(self) -> list[str]:
-        return [endpoint(node) for node in self.chance.sample(NODES, len(NODES))]
-
-    def _connect(self, name: str) -> Client:
-        return leaderlease.connect(self._endpoints(), name=name, wait=TEST_MAX_S)
-
-    async def _goes_on(self, pause_max_s: float) -> bool:
-        """Pause, and return whether there is time for another fault."""
-        left_s = FAULTS_S - elapsed_ms() / 1000
-        pause_s = self.chance.uniform(0, pause_max_s)
-        await asyncio.sleep(min(pause_s, left_s))
-        return pause_s < left_s
-
-    async def _insist(self, call: Callable[[], Awaitable[object]]) -> None:
-        """Repeat a call until it succeeds, as the operator does."""
-        while True:
-            try:
-                await call()
-            except LeaderLeaseError as error:
-                self.referee.note("call repeated", error)
-                await asyncio.sleep(RETRY_S)
-            else:
-                return
-
     # --- applications ----------------------------------------------------------------------------------------
 
     def _join(self) -> None:
@@ -177,31 +122,6 @@ class World:
             await self._contests.hold_one(has_faults=True)
 
     # --- faults ----------------------------------------------------------------------------------------------
-
-    async def _break_nodes(self) -> None:
-        while await self._goes_on(4):
-            for member in self.chance.sample(self.machines.in_service, self.chance.choice((1, 1, 2))):
-                self._break(member)
-            await self._goes_on(8)
-            self.referee.note("nodes heal")
-            self.machines.heal()
-
-    def _break(self, member: str) -> None:
-        machines = self.machines
-        other = self.chance.choice([one for one in machines.in_service if one != member])
-        faults: dict[str, Callable[[], None]] = {
-            "node killed": lambda: machines.crash(member),
-            "node restarted": lambda: machines.restart(member),
-            "node frozen": lambda: setattr(machines.process(member), "is_frozen", True),
-            "disk stalled": lambda: setattr(machines.process(member), "is_stalled", True),
-            "node cut off": lambda: machines.block(lambda opener, *ends: member in ends),
-            "node deaf": lambda: machines.block(lambda opener, source, target: target == member),
-            "link cut": lambda: machines.block(lambda opener, *ends: {*ends} == {member, other}),
-            "all nodes apart": lambda: machines.block(lambda *_: True),
-        }
-        fault = self.chance.choice(list(faults))
-        self.referee.note(fault, member)
-        faults[fault]()
 
     async def _upset_clients(self) -> None:
         while await self._goes_on(4):
@@ -280,41 +200,7 @@ class World:
                 if (count := spec.shards if spec else 0) or was_confirmed:
                     self.referee.confirm_count(name, count)
 
-    async def _change_members(self) -> None:
-        machines, spares = self.machines, list(SPARES)
-        async with self._connect("administrator") as client:
-            while await self._goes_on(15):
-                if not spares or self.chance.random() < 0.5:
-                    await self._insist(client.quorum.compact)
-                    self.referee.note("compacted")
-                    continue
-                removed = self.chance.sample(machines.in_service, self.chance.randint(0, 1))
-                added = spares.pop(0)
-                machines.add_learner(added)
-                await self._insist(partial(_change, client, added, removed))
-                self.referee.note("member replaced" if removed else "member added", added, *removed)
-                for member in removed:
-                    machines.retire(member)
-
-
-async def _change(client: Client, added: str, removed: list[str]) -> None:
-    """Change the members. An earlier call with an unknown outcome may have done that, and removed a name."""
-    members = {node.name for node in (await client.quorum.members()).nodes if node.role == "Member"}
-    await client.quorum.change(add=[added], remove=[name for name in removed if name in members])
-
 
 def run_seed(seed: int) -> Referee:
-    """Run one simulation.
-
-    Raises:
-        Violation: A check has failed. The message begins with its name.
-    """
-
-    async def scenario(machines: Machines) -> Referee:
-        chance = random.Random(f"product {seed}")
-        with pytest.MonkeyPatch.context() as monkeypatch:
-            monkeypatch.setattr(random, "random", chance.random)
-            monkeypatch.setattr(secrets, "token_hex", lambda size: chance.randbytes(size).hex())
-            return await World(machines, random.Random(seed)).run()
-
-    return simulate(scenario, Machines)
+    """Run one simulation of locks by key and shards."""
+    return run_stage(World, seed)
