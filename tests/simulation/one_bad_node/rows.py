@@ -7,10 +7,16 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from leaderlease import Client, Denied, Lease, LeaseRefused, NotHolder, elect
+from leaderlease.client.core.periods import Period
+from leaderlease.client.periods import Job, JobCall
+from leaderlease.client.queries import raise_record, read_record
 from leaderlease.wire.session import Transition
+from leaderlease.wire.session.periods import NO_STEP, SUCCEEDED
 from simulation.one_bad_node.cells import CALLER, Play, Scene, brief
 from support.durations import LONG_LEASE
+from support.jobs import START_S
 from support.nodes import JWKS, NAME
+from support.served import endpoint
 
 NEVER = "never"
 PREFIX = "shop/"
@@ -545,3 +551,36 @@ async def shards(scene: Scene, is_cancelled: bool) -> Any:
     if is_cancelled:
         caller.cancel()
     return await owners.until("bob", SHARDS if is_cancelled else 1)
+
+
+# --- scheduled jobs --------------------------------------------------------------------------------------------------
+
+
+class ConnectedCall(JobCall):
+    """The call of a job, through the client that the scene has connected."""
+
+    def __init__(self, job: Job, client: Client) -> None:
+        super().__init__(job, Client(endpoint("1")), lambda level, text: None)
+        self._client, self._is_connected = client, True
+        self.period = Period.at(START_S, length_s=job.length_s)
+
+
+@row("once_per", first=(NO_STEP, 1), takeover=(1, 2), done=(SUCCEEDED, None))
+async def once_per(scene: Scene, step: int) -> Any:
+    """The result is the start under which the job has run. The record is written after the fault, if that is early."""
+
+    async def effect() -> Any:
+        return (await read_record(scene.other, NAME)).rank, brief(await scene.other.get(NAME))
+
+    scene.effect = effect
+    client = await scene.connect()
+    await raise_record(scene.other, NAME, start_s=START_S, step=step, timeout_s=5)
+    scene.begin()
+    job = Job(name=NAME, identity=CALLER, length_s=60, wait_s=60, at_most_once=False, duration=LONG_LEASE)
+    call = ConnectedCall(job, client)
+    if (lease := await call.begin()) is None:
+        return None
+    started = call.record.step
+    error = await call.finish(lease, is_success=True)
+    await lease.release()
+    return error or started

@@ -30,7 +30,7 @@ CHANGES: dict[str, tuple[str, Callable[..., Awaitable[Any]], list[str]]] = {
     "Quorum.compact": ("", lambda quorum, **limit: quorum.compact(**limit), ["1", "2", "3"]),
 }
 """The name of the learner that a change needs, the call, and the members afterwards."""
-REACH_NO_NODE = {"Lease.announce", "Lease.check", "Lease.disown", "Lease.remaining"}
+REACH_NO_NODE = {"Lease.announce", "Lease.check", "Lease.disown", "Lease.remaining", "current_run"}
 CONNECT = "connect"
 """Every cell begins with it."""
 
