@@ -12,7 +12,7 @@ from leaderlease.client.periods import Job, JobCall
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.wire.session.periods import SUCCEEDED
 from support.refusals import names, raises
-from support.served import endpoint, simulate
+from support.served import Wire, endpoint, simulate
 
 SET, NAME = "shop/jobs", "shop/jobs/report"
 HOUR_S = 3_600
@@ -220,5 +220,31 @@ def test_call_that_is_cancelled_at_any_moment_leaves_the_lease_free(after_ms: in
             await caller.began.result().release()
         await caller.client.close()
         assert await admin.acquire(NAME, "next", timeout=1)
+
+    simulate(scenario)
+
+
+def test_call_waits_for_slow_handshakes_instead_of_repeating_them(monkeypatch) -> None:
+    receive = Wire.data_received
+
+    def receive_hello_late(wire, data) -> None:
+        asyncio.get_running_loop().call_later(0 if wire.requests else 2, receive, wire, data)
+
+    async def scenario(cluster):
+        await declared(cluster)
+        monkeypatch.setattr(Wire, "data_received", receive_hello_late)
+        caller = Caller(cluster)
+        assert await caller.began
+        assert caller.warnings == []
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("length_s", "limit_s"), [(HOUR_S, 2), (1, 0.7)])
+def test_frozen_first_node_delays_a_start_by_less_than_two_seconds_and_one_period(length_s, limit_s) -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        cluster.process("1").is_frozen = True
+        assert await asyncio.wait_for(Caller(cluster, length_s=length_s).began, limit_s)
 
     simulate(scenario)
