@@ -454,34 +454,34 @@ def test_exit_releases_the_leases_of_all_electors_together(admin, name):
     run_with_two(admin, name, program)
 
 
-def test_exit_that_waits_for_one_job_starts_no_job_of_another_elector_but_runs_its_nested_calls(admin, name):
+def test_exit_that_waits_for_one_job_lets_an_earlier_elector_run_its_jobs(admin, name):
     program = """
-        has_ended = threading.Event()
-
-        def first():
-            while leader.is_leader:
-                leader.lease.renew()
-            has_ended.set()
-
-        def second():
-            has_ended.wait()
+        def job():
+            while later.is_leader:
+                later.lease.renew()
             may_call.set()
-            has_called.wait()
-            print("nested:", leader.only(lambda: leader.lease.renew())())
+            helper.join()
 
-        def tick():
-            may_call.wait()
-            print("new:", leader.only(lambda: True)())
-            has_called.set()
-
-        may_call, has_called = threading.Event(), threading.Event()
-        threading.Thread(target=tick, daemon=True).start()
+        may_call = threading.Event()
+        helper = threading.Thread(target=lambda: (may_call.wait(), leader.only(print)("saved")), daemon=True)
+        helper.start()
         leader.start()
+        leader.only(int)()
         later.start()
-        begin(leader, first)
-        begin(later, second)
+        begin(later, job)
     """
-    assert run_with_two(admin, name, program) == "new: None\nnested: True\n"
+    assert run_with_two(admin, name, program) == "saved\n"
+
+
+def test_exit_handler_between_two_starts_runs_after_the_later_release(admin, name):
+    program = f"""
+        leaderlease.client.blocking.candidate.OWN_RELEASE_S = {PATIENCE_S}
+        leader.start()
+        atexit.register(lambda: print(later.lease.is_released))
+        later.start()
+        later.only(int)()
+    """
+    assert run_with_two(admin, name, program) == "True\n"
 
 
 @pytest.mark.slow

@@ -39,8 +39,10 @@ FIRST_ANSWER_S: Final = 10.0
 """How long after ``start`` a call waits to learn whether this process leads."""
 LOOP_CHECK_S: Final = 1.0
 """How soon a handover notices that the event loop of a running call has stopped for good."""
-ANSWER_CHECK_S: Final = 0.01
-"""How often ``catch_up`` looks for the first answer."""
+OWN_RELEASE_S: Final = 0.5
+"""How long a handler of ``atexit`` waits for its own release. The next handler may end the process at once."""
+POLL_S: Final = 0.005
+"""How often a short wait in the application's thread looks at its condition."""
 
 logger = logging.getLogger("leaderlease.lease")
 
@@ -61,16 +63,20 @@ class _Exit:
     Attributes:
         pending: The candidates whose handlers of ``atexit`` have yet to end, in the order of their starts.
         releasing: The candidates whose jobs have ended during the exit.
-        waiting_process: The ID of this process while the exit waits for the jobs of a candidate.
     """
 
     has_begun: bool = False
     pending: "dict[Candidate, None]" = field(default_factory=dict)
     releasing: "list[Candidate]" = field(default_factory=list)
-    waiting_process: int | None = None
 
 
 _exit: Final = _Exit()
+
+
+def _poll(is_over: Callable[[], bool], limit_s: float) -> None:
+    until_s = time.monotonic() + limit_s
+    while not is_over() and time.monotonic() < until_s:
+        time.sleep(POLL_S)
 
 
 class CandidateClient(Client):
@@ -120,16 +126,6 @@ class Candidate:
     @property
     def is_leader(self) -> bool:
         """Whether a new call would run."""
-        if _exit.waiting_process == self.process:
-            # The exit would wait for each new job in turn. A running job of another candidate may need this call.
-            others = (one for one in _exit.pending.copy() if one is not self)
-            if not any(one._caller.get() in one._jobs for one in others):
-                return False
-        return self._keeps_lease
-
-    @property
-    def _keeps_lease(self) -> bool:
-        """Whether the lease is valid, and no handover has begun."""
         lease = self.lease
         if lease is None or not self._is_leading or self.is_closing:
             return False
@@ -137,9 +133,7 @@ class Candidate:
 
     def catch_up(self) -> None:
         """End a wait for uWSGI's fork, and give the first answer the time that this wait has taken from it."""
-        until_s = min(self._fork_wait.end(), FIRST_ANSWER_S) + time.monotonic()
-        while not self._answered.is_set() and time.monotonic() < until_s:
-            time.sleep(ANSWER_CHECK_S)
+        _poll(self._answered.is_set, min(self._fork_wait.end(), FIRST_ANSWER_S))
 
     def wait_for_answer(self) -> None:
         """Wait until it is known whether this process leads, or ``FIRST_ANSWER_S`` has passed since the start."""
@@ -190,7 +184,7 @@ class Candidate:
                 _exit.pending.pop(self, None)
 
     def _close_at_exit(self) -> None:
-        """Wait for this candidate's jobs, and leave the wait for all releases to the handler that runs last.
+        """Wait for this candidate's jobs, and leave the wait for a slow release to the handler that runs last.
 
         One handler for all candidates was rejected. A handler of the application that was registered between two starts
         must run after the jobs of the later candidate, and can still call a job of the earlier one.
@@ -200,12 +194,12 @@ class Candidate:
         _exit.has_begun = self._is_exiting = True
         pending = [one for one in _exit.pending.copy() if one.process == self.process]
         try:
-            _exit.waiting_process = self.process
             if self._begin_to_close():
                 Call(self._loop, self._await_jobs()).wait()
+                if all(one.has_ended for one in _exit.releasing):  # Otherwise this release would be slow too.
+                    _poll(lambda: self.has_ended, OWN_RELEASE_S)
                 _exit.releasing.append(self)
         finally:
-            _exit.waiting_process = None
             _exit.pending.pop(self, None)
         if self not in pending[1:]:  # Handlers run in the reverse order of the starts.
             for candidate in _exit.releasing:
@@ -320,7 +314,7 @@ class Candidate:
         self._answered.set()
         fields = about(self._name, term=lease.term, holder=lease.identity)
         logger.info("%s: leading under term %d", self._name, lease.term, extra=fields)
-        while self._keeps_lease:
+        while self.is_leader:
             self._changed.clear()
             await self._changed.wait()
         if inner._is_lost:
