@@ -4,8 +4,11 @@ import signal
 from collections.abc import Set
 from typing import Final
 
-SIGNAL_CODES: Final = range(128 + 1, 128 + 32)
-"""The exit codes after an ordinary signal. A shell also reports them for a child that was killed."""
+SIGNAL_CODES: Final = frozenset(range(128 + 1, 128 + 32)) - {128 + signal.SIGPIPE}
+"""The exit codes after an ordinary signal. A shell also reports them for a child that was killed.
+
+A broken pipe is a failure of the command itself, which the next start would only repeat.
+"""
 
 
 def interruption(code: int, *, lost: str, passed_on: Set[signal.Signals], has_started: bool) -> str:

@@ -357,6 +357,22 @@ def test_function_that_the_scheduler_already_has_is_refused(name):
         def swapped(): ...
 
 
+def test_task_of_celery_and_periodic_task_of_huey_are_refused(name):
+    from celery import Celery
+    from huey import MemoryHuey, crontab
+
+    huey = MemoryHuey()
+    for task in (Celery().task(never), Celery().task(never, lazy=False), huey.periodic_task(crontab())(never)):
+        with raises(ConfigError, name, "below"):
+            once_per("1h", name)(task)
+    once_per("1h", name)(huey.task()(own_threads))  # It is sent once in each period.
+
+
+def test_first_import_works_during_the_exit():
+    program = "import atexit; atexit.register(lambda: print(__import__('leaderlease.blocking').once_per.__name__))"
+    assert subprocess.run([sys.executable, "-c", program], capture_output=True, text=True).stdout == "once_per\n"
+
+
 def test_current_run_outside_a_job_is_refused():
     with raises(ConfigError, "once_per"):
         contextvars.Context().run(current_run)

@@ -9,6 +9,7 @@ import pytest
 import leaderlease
 from leaderlease.client import periods
 from leaderlease.client.periods import Job, JobCall
+from leaderlease.client.queries import read_record
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.wire.session.periods import SUCCEEDED
 from support.refusals import names, raises
@@ -209,7 +210,7 @@ def test_result_that_cannot_be_recorded_is_an_error() -> None:
 
 
 @pytest.mark.parametrize("after_ms", range(0, 40, 2))
-def test_call_that_is_cancelled_at_any_moment_leaves_the_lease_free(after_ms: int) -> None:
+def test_call_that_is_cancelled_at_any_moment_leaves_the_lease_free_and_reports_a_used_start(after_ms: int) -> None:
     async def scenario(cluster):
         admin = await declared(cluster)
         caller = Caller(cluster)
@@ -219,6 +220,8 @@ def test_call_that_is_cancelled_at_any_moment_leaves_the_lease_free(after_ms: in
         if not caller.began.cancelled():
             await caller.began.result().release()
         await caller.client.close()
+        if caller.began.cancelled() and (await read_record(admin, NAME)).step:
+            assert caller.warnings
         assert await admin.acquire(NAME, "next", timeout=1)
 
     simulate(scenario)

@@ -58,6 +58,12 @@ def test_j3_cleanup_that_fails_during_an_exit_is_no_result() -> None:
     assert judge(run_with(10), error) == (Ending.INTERRUPTED, error)
 
 
+def test_j3_exit_that_the_job_turns_into_an_exception_is_a_failure() -> None:
+    error = RuntimeError()
+    error.__context__ = error.__cause__ = SystemExit(2)
+    assert judge(run_with(10), error) == (Ending.FAILURE, error)
+
+
 def test_j3_exception_after_a_loss_is_no_result() -> None:
     error = ValueError()
     assert judge(run_with(0), error) == (Ending.INTERRUPTED, error)
@@ -84,7 +90,7 @@ def is_result(code: int, *passed_on: signal.Signals, lost: str = "", has_started
     return not interruption(code, lost=lost, passed_on=set(passed_on), has_started=has_started)
 
 
-@pytest.mark.parametrize("code", [0, 1, 127, 128, 160, 255])
+@pytest.mark.parametrize("code", [0, 1, 127, 128, 128 + signal.SIGPIPE, 160, 255])
 def test_j3_exit_code_of_a_command_is_its_result(code: int) -> None:
     assert is_result(code)
 

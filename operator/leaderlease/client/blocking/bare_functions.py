@@ -57,6 +57,14 @@ def is_scheduled(function: object) -> bool:
     )
 
 
+def is_queued_task(function: object) -> bool:
+    """Return whether this is a task of Celery, or a periodic one of Huey. Their workers run the function inside it."""
+    kind = type(function)
+    if kind.__module__ == "huey.api":
+        return hasattr(getattr(function, "task_class", None), "validate_datetime")
+    return any(base.__module__ in ("celery.local", "celery.app.task") for base in kind.__mro__)
+
+
 def hide_from_job_stores(
     wrapper: Callable[..., object], function: object, *, decorator: str, is_refused: bool = True
 ) -> None:

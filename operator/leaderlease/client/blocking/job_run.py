@@ -3,7 +3,6 @@
 import os
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from enum import Enum
@@ -66,13 +65,21 @@ def judge(run: Run, error: BaseException | None) -> tuple[Ending, BaseException 
         is_only_loss = BaseExceptionGroup("", [error]).split(LeaseLost)[1] is None
         return (Ending.STOPPED, run._loss) if is_only_loss else (Ending.INTERRUPTED, error)
     is_lost = run._lease is not None and run._lease.remaining() <= 0
-    is_own = isinstance(error, Exception) and not is_lost and find_exit(error) is None and not _is_shutting_down()
+    is_own = isinstance(error, Exception) and not is_lost and not _is_part_of_exit(error) and not _is_shutting_down()
     return Ending.FAILURE if is_own else Ending.INTERRUPTED, error
+
+
+def _is_part_of_exit(error: Exception) -> bool:
+    """Return whether a cleanup has failed during an exit. ``raise ... from`` makes a failure of an exit on purpose."""
+    is_on_purpose = error.__suppress_context__ and isinstance(error.__context__, SystemExit)
+    return not is_on_purpose and find_exit(error) is not None
 
 
 def _is_shutting_down() -> bool:
     """Return whether Python exits. It then still waits for the threads of a pool, but a job can use no pool itself."""
     try:
+        from concurrent.futures import ThreadPoolExecutor  # During a shutdown, even its first import fails.
+
         with ThreadPoolExecutor(1) as pool:
             pool.submit(int)
     except RuntimeError:
