@@ -19,10 +19,10 @@ def interruption(code: int, *, lost: str, passed_on: Set[signal.Signals], has_st
         passed_on: The signals that the wrapper has passed on. A command may obey one, and still exit with 0.
     """
     if not has_started:
-        return "CMD could not be started"
+        return "the command could not be started"
     if lost:
-        return "CMD was stopped, because its term has ended"
+        return "the command was stopped, because its term has ended"
     # A terminal sends SIGWINCH whenever its size changes.
     if names := sorted(number.name for number in passed_on if number is not signal.SIGWINCH):
-        return f"CMD has exited with {code} after {', '.join(names)}"
-    return f"CMD has exited with {code}, which stands for signal {code - 128}" if code in SIGNAL_CODES else ""
+        return f"the command has exited with {code} after {', '.join(names)}"
+    return f"the command has exited with {code}, which stands for signal {code - 128}" if code in SIGNAL_CODES else ""

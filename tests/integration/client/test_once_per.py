@@ -260,16 +260,22 @@ def job():
             print("the parent still holds it", flush=True)
             sys.exit()
         return
+    submitted.wait()  # A signal inside `submit` could hide the pool's thread from Python's exit, which then hangs.
     print("began", flush=True)
-    began.set()
     while True:
-        ThreadPoolExecutor(1).submit(time.sleep, 0.01).result()
+        time.sleep(0.01)
+        if sys.argv[2] == "pool":
+            with ThreadPoolExecutor(1) as pool:
+                pool.submit(int)
 
-began = threading.Event()
+submitted = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 if sys.argv[2] == "pool":
     ThreadPoolExecutor(1).submit(job)
-    threading.Event().wait()
+    submitted.set()
+    while True:
+        time.sleep(0.01)
+submitted.set()
 job()
 """
 
@@ -327,9 +333,9 @@ def test_wrapped_inside_a_job_has_the_run_of_that_job(job, name):
 # --- bad input ---
 
 
-@pytest.mark.parametrize("period", ["999ms", "25h", 0, -1, timedelta(days=7), "daily", None, float("nan")])
+@pytest.mark.parametrize("period", ["999ms", "25h", 0, -1, timedelta(days=7), "1d", None, float("nan")])
 def test_period_out_of_range_is_refused_at_once(period):
-    with raises(ConfigError, "period"):
+    with raises(ConfigError, "period", "24h"):
         once_per(period, "shop/jobs/report")
 
 

@@ -30,13 +30,13 @@ def wall_clock(monkeypatch):
 
 
 class Caller:
-    def __init__(self, cluster, identity="x", *, length_s=HOUR_S, wait_s=None, at_most_once=False) -> None:
+    def __init__(self, cluster, identity="x", *, length_s=HOUR_S, wait_s=None, is_exiting=False) -> None:
         self.client = leaderlease.connect([endpoint(member) for member in cluster.nodes])
         cluster._clients.append(self.client)
         self.told: list[tuple[int, str]] = []
         wait_s = length_s if wait_s is None else wait_s
-        job = Job(name=NAME, identity=identity, length_s=length_s, wait_s=wait_s, at_most_once=at_most_once)
-        self.call = JobCall(job, self.client, lambda *line: self.told.append(line))
+        job = Job(name=NAME, identity=identity, length_s=length_s, wait_s=wait_s, at_most_once=False)
+        self.call = JobCall(job, self.client, lambda *line: self.told.append(line), is_exiting=lambda: is_exiting)
         self.began = asyncio.create_task(self.call.begin())
 
     @property
@@ -150,6 +150,27 @@ def test_call_keeps_the_period_of_its_tick_and_warns_if_a_later_one_has_begun() 
         assert await early.call.begin() is None
         assert len(early.warnings) == 1
         assert not early.call.period.lacks_success(early.call.record)
+
+    simulate(scenario)
+
+
+def test_calls_in_exiting_processes_take_over_only_if_no_other_call_does() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        lease = await Caller(cluster).began
+        exiting = [Caller(cluster, f"exiting-{number}", is_exiting=True) for number in range(3)]
+        await asyncio.sleep(1)
+        healthy = Caller(cluster, "healthy")
+        await asyncio.sleep(1)
+        await lease.release()
+        lease = await asyncio.wait_for(healthy.began, 1)
+        assert healthy.call.record.step == 2
+        await lease.release()
+        done, waiting = await asyncio.wait([one.began for one in exiting], return_when=asyncio.FIRST_COMPLETED)
+        assert done.pop().result()
+        for task in waiting:
+            task.cancel()
+        await asyncio.wait(waiting)
 
     simulate(scenario)
 

@@ -65,7 +65,7 @@ def judge(run: Run, error: BaseException | None) -> tuple[Ending, BaseException 
         is_only_loss = BaseExceptionGroup("", [error]).split(LeaseLost)[1] is None
         return (Ending.STOPPED, run._loss) if is_only_loss else (Ending.INTERRUPTED, error)
     is_lost = run._lease is not None and run._lease.remaining() <= 0
-    is_own = isinstance(error, Exception) and not is_lost and not _is_part_of_exit(error) and not _is_shutting_down()
+    is_own = isinstance(error, Exception) and not is_lost and not _is_part_of_exit(error) and not is_shutting_down()
     return Ending.FAILURE if is_own else Ending.INTERRUPTED, error
 
 
@@ -75,7 +75,7 @@ def _is_part_of_exit(error: Exception) -> bool:
     return not is_on_purpose and find_exit(error) is not None
 
 
-def _is_shutting_down() -> bool:
+def is_shutting_down() -> bool:
     """Return whether Python exits. It then still waits for the threads of a pool, but a job can use no pool itself."""
     try:
         from concurrent.futures import ThreadPoolExecutor  # During a shutdown, even its first import fails.

@@ -91,7 +91,7 @@ MUTANTS = (
     Mutant("a cleanup that fails during an exit is a failure", "J3", "judge",
            "and not _is_part_of_exit(error)", "", ("test_j3_cleanup_that_fails_during_an_exit_is_no_result",)),
     Mutant("an exception during Python's shutdown is a failure", "J3", "judge",
-           "and not _is_shutting_down()", "", ("test_j3_exception_while_python_shuts_down_is_no_result",)),
+           "and not is_shutting_down()", "", ("test_j3_exception_while_python_shuts_down_is_no_result",)),
     Mutant("a command that has never started has a result", "J3", "interruption",
            "if not has_started:", "if False:", ("test_j3_command_that_was_stopped_or_never_started_has_no_result",)),
     Mutant("a command that was stopped after a loss has a result", "J3", "interruption",
