@@ -15,6 +15,7 @@ DEMO_QUORUM: Final = "A quorum starts"
 DEMO_LEADER: Final = "A leader is elected"
 STILL_LEADS: Final = "still leads"
 STARTED_AGAIN: Final = "was restarted"
+RESULT_IS_NOT_RECORDED: Final = "its result was not recorded"
 
 # Why a node does not start.
 BLANK: Final = "this disk is blank"

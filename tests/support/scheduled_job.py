@@ -1,6 +1,7 @@
 """The work that tests insert into a scheduled job. It is copied into the project, whose folder controls it.
 
 A job lasts while the file ``hold`` exists, and raises while ``fail`` exists. It appends its events to ``jobs.log``.
+As a program, it is the command of ``leaderlease run``.
 """
 
 import asyncio
@@ -8,16 +9,19 @@ import os
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
-from leaderlease import LeaseLost, blocking
+from leaderlease import LeaseLost
 
 PROJECT = Path(__file__).parent
 STEP_S = 0.1
 FAILURE = "the database is down"
 
 
-def _steps(lease: blocking.Lease) -> Iterator[None]:
-    began = time.monotonic()
+def _steps(lease: Any) -> Iterator[None]:
+    """Work under the lease of an ``Elector``, which has no period, or under a run of ``once_per``."""
+    began, period = time.monotonic(), getattr(lease, "period", 0)
 
     def log(event: str) -> None:
         """Read the clock before the check, so that the lease was valid at the time of every event but ``lost``."""
@@ -29,7 +33,7 @@ def _steps(lease: blocking.Lease) -> Iterator[None]:
             raise
         finally:
             with (PROJECT / "jobs.log").open("a") as file:
-                file.write(f"{os.getpgrp()} {os.getpid()} {lease.term} {began} {now} {event}\n")
+                file.write(f"{os.getsid(0)} {os.getpid()} {lease.term} {period} {began} {now} {event}\n")
 
     log("running")
     while (PROJECT / "hold").exists():
@@ -41,11 +45,15 @@ def _steps(lease: blocking.Lease) -> Iterator[None]:
     log("finished")
 
 
-def run(lease: blocking.Lease) -> None:
+def run(lease: Any) -> None:
     for _ in _steps(lease):
         time.sleep(STEP_S)
 
 
-async def run_async(lease: blocking.Lease) -> None:
+async def run_async(lease: Any) -> None:
     for _ in _steps(lease):
         await asyncio.sleep(STEP_S)
+
+
+if __name__ == "__main__":  # The wrapper stops its command, so the command checks nothing.
+    run(SimpleNamespace(term=os.environ["LEASE_TERM"], period=os.environ["LEASE_PERIOD"], check=lambda: None))

@@ -1,379 +1,415 @@
 """The recipes of docs/schedulers.md, each in a new project with its real server, judged by the logs of its jobs."""
 
-import itertools
 import os
 import re
-import shlex
-import shutil
 import signal
-import sys
-from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 import trustme
 
-from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
-from support import scheduled_job
-from support.brokers import write_celery_settings
+from support import messages, scheduled_job
 from support.certificates import issue_files
-from support.durations import SHORT_LEASE, SHORT_LEASE_S
-from support.manual import ROOT, block
+from support.durations import SHORT_LEASE
+from support.manual import DOCS, ROOT, block
 from support.program import Program, free_ports
-from support.sidecars import ask
+from support.projects import ENDLESS_LEASE, PAGE, Job, Project, Server, kill, replace
 from support.tables import first_in_ci
-from support.waiting import until
+from support.waiting import PATIENCE_S, until
 
-PAGE = "schedulers.md"
 EXAMPLES = ROOT / "examples" / "python"
-LEASE = "shop/mails"
-ENDLESS_LEASE = "10m"
-"""Longer than a test may take, so that only a release lets another process lead."""
-TICKS_S = 2.0
-"""A time in which the scheduler of every standby calls the job."""
+JOB = "shop/jobs/report"
+SKEW_S = 3.0
+"""How far the clock of the second replica is behind that of the first."""
+PERIOD_S = 20
+"""Long enough for the skew, and for a short lease to expire."""
+OUTAGE_PERIOD_S = 30
+"""Long enough for nodes to restart, too."""
+SHUTDOWN_S = 2.0
+"""How long a job works on after SIGTERM."""
 
 
-def command(word: str) -> str:
-    """Return the last line of the page's commands that contain ``word``."""
-    return block(PAGE, "sh", word).splitlines()[-1]
+def command(start: str) -> str:
+    """Return the only command of the page that begins with ``start``, from a code block or from a sentence."""
+    (found,) = re.findall(rf"(?:^|`)({re.escape(start)}[^`\n]*)", (DOCS / PAGE).read_text(), re.MULTILINE)
+    return found
 
 
-@dataclass(frozen=True)
-class Server:
-    """A recipe. ``processes`` is the number of candidates in a replica, and ``path`` a page that it serves."""
-
-    file: str
-    text: str
-    command: str
-    processes: int = 2
-    path: str = ""
+def recipe(file: str, line: str, **details) -> Server:
+    return Server(file, block(PAGE, "python", f"# {file}\n"), line, **details)
 
 
-FLASK = block(PAGE, "python", "import Flask")
+def example(file: str, line: str, **details) -> Server:
+    text = (EXAMPLES / file).read_text()
+    assert line.removesuffix(" --worker-class gevent") in text
+    return Server(file, text, line, path="/", **details)
+
+
+def django(line: str) -> Server:
+    return recipe("shop/jobs.py", line, path="/", wsgi=block(PAGE, "python", "shop/wsgi.py"))
+
+
+def flask(line: str, processes: int = 2) -> Server:
+    return recipe("app.py", line.replace("shop.wsgi", "app:app"), processes=processes, path="/", status=404)
+
+
+CRON = f"""
+import shlex, subprocess, time
+
+while True:
+    time.sleep(PERIOD_S - time.time() % PERIOD_S)
+    subprocess.Popen(shlex.split({block("run.md", "crontab").partition(" root ")[2].strip()!r}))
+"""
+"""Stands in for the cron daemon of a host. ``run/test_recipes.py`` runs the unchanged line."""
+PRELOAD = "gunicorn --preload --workers 2 --config python:gunicorn_app gunicorn_app:app"
 SERVERS = {
-    "gunicorn": Server("gunicorn_app.py", FLASK, command("--preload"), path="/"),
-    "gevent": Server("gunicorn_app.py", FLASK, command("--preload") + " --worker-class gevent", path="/"),
-    "django": Server("shop/jobs.py", block(PAGE, "python", "# shop/jobs.py"), command("shop.wsgi"), path="/"),
-    "fastapi": Server("main.py", block(PAGE, "python", "# main.py"), command("main:app"), path="/docs"),
-    "starlette": Server(
-        "starlette_app.py", (EXAMPLES / "starlette_app.py").read_text(), "uvicorn starlette_app:app", 1, "/"
-    ),
-    "script": Server("reminders.py", block(PAGE, "python", "# reminders.py"), command("reminders.py"), 1),
+    "script": recipe("report.py", command("python report.py"), processes=1),
+    "django-gunicorn": django(command("gunicorn ")),
+    "django-uwsgi": django(command("uwsgi ")),
+    "flask-gunicorn": flask(command("gunicorn ")),
+    "flask-uwsgi": flask(command("uwsgi ")),
+    "flask-hypercorn": flask(command("hypercorn ")),
+    "flask-reloader": flask(command("flask run"), processes=1),
+    "preload": example("gunicorn_app.py", PRELOAD),
+    "gevent": example("gunicorn_app.py", f"{PRELOAD} --worker-class gevent"),
+    "fastapi": recipe("main.py", command("uvicorn "), path="/docs"),
+    "starlette": example("starlette_app.py", "uvicorn starlette_app:app", processes=1),
+    "schedule": recipe("loop.py", "python loop.py", processes=1),
+    "celery": recipe("tasks.py", command("celery --app tasks worker"), processes=1),
+    "huey": recipe("queued.py", command("huey_consumer "), processes=1),
+    "arq": recipe("worker.py", command("arq worker"), processes=1),
+    "cron": Server("cron.py", CRON, "python cron.py", processes=1),
 }
+BY_MINUTE = ("celery", "huey")
+"""Their crontabs have no seconds."""
+QUEUES = ("celery", "arq")
+"""One of their workers can take the ticks of both replicas, so the other may have no call that waits."""
+INTERRUPTED = ("script", "flask-reloader", "fastapi", "starlette", "schedule", "cron")
+"""SIGTERM need not let their job finish."""
 
 
-def replace(text: str, old: str, new: str) -> str:
-    assert text.count(old) == 1, old
-    return text.replace(old, new)
+def with_logged_job(text: str, period_s: int) -> str:
+    """Make a recipe tick once in each period of ``period_s``, and do the work of ``scheduled_job``."""
+    if text == CRON:
+        text = replace(text, "/usr/local/bin/backup", "python -m scheduled_job").replace("shop/jobs/backup", JOB)
+        return replace(text, "24h", f"{period_s}s").replace("PERIOD_S", str(period_s))
+    seconds = range(0, 60, period_s)
+    every_minute = '@schedule.repeat(schedule.every().minute.at(":00"))\n'
+    ticks = {
+        # On a busy machine, a tick can be more than a second late.
+        'second="*/10"': f'second="{",".join(map(str, seconds))}", misfire_grace_time=None',
+        every_minute: "".join(every_minute.replace(":00", f":{second:02}") for second in seconds),
+        'minute="0"': 'minute="*"',
+        "second=0": f"second={set(seconds)}",
+    }
+    for old, new in ticks.items():
+        text = text.replace(old, new)
+    text = replace(text, re.search(r'once_per\("\w+"', text)[0], f'once_per("{period_s}s"')
+    work = "await scheduled_job.run_async" if "async def send_report" in text else "scheduled_job.run"
+    return replace(text, "flush=True)", f"flush=True); import scheduled_job; {work}(leaderlease.current_run())")
 
 
-def with_logged_job(text: str) -> str:
-    """Make a recipe tick every second, and do the work of ``scheduled_job``."""
-    work = "await scheduled_job.run_async" if "async def send_reminders" in text else "scheduled_job.run"
-    text = replace(text, "  # before each act", f"; import scheduled_job; {work}(leader.lease)")
-    return replace(text, '"*/5"', '"*"')
+def clock_at(second: int, period_s: int) -> float:
+    """Return the offset of a clock that shows this second of the present period."""
+    return second - time.time() % period_s
 
 
-@dataclass(frozen=True)
-class Job:
-    """One call. Its lease was valid from ``began`` to ``valid_at``, and ``replica`` is its process group."""
+@dataclass
+class Schedule:
+    """Two replicas whose clocks differ, and whose job has succeeded once. The next period is for the fault."""
 
-    replica: int
-    process: int
-    term: int
-    began: float
-    valid_at: float
-    state: str
+    project: Project
+    name: str
+    period_s: int
+    clocks: dict[int, float]
+    period: int = 0
 
+    @classmethod
+    def start(cls, project: Project, name: str, period_s: int = PERIOD_S, text: Callable[[str], str] = str):
+        period_s = 60 if name in BY_MINUTE else period_s
+        project.write(SERVERS[name], text(with_logged_job(SERVERS[name].text, period_s)))
+        self = cls(project, name, period_s, {})
+        # This only saves time. Huey ticks at its start, and the others at the beginning of a period.
+        clock_s = clock_at(5 if name == "huey" else period_s - 8, period_s)
+        self.add_replica(clock_s)
+        self.add_replica(clock_s - SKEW_S)
+        self.period = self.until("the job succeeds", self.successes)[0].period + period_s
+        until("its result is recorded", lambda: not project.client.get(JOB).holder)
+        return self
 
-class Project:
-    """A folder with a recipe, its replicas and their quorum."""
+    def add_replica(self, clock_s: float) -> None:
+        self.clocks[self.project.add_replica(SERVERS[self.name], clock_s).process.pid] = clock_s
 
-    def __init__(self, folder: Path, stack: ExitStack) -> None:
-        self.folder = folder
-        self.hold, self.fail = folder / "hold", folder / "fail"
-        self.replicas: dict[int, Program] = {}
-        self.ports: list[int] = []
-        self._stack = stack
+    def until(self, what: str, look):
+        return until(what, look, timeout_s=self.period_s + PATIENCE_S, poll_s=0.1)
 
-    def make_quorum(self, size: int = 1, *options: str) -> None:
-        self.quorum = LocalQuorum(self.folder / "quorum", size, options=options)
-        self._stack.callback(self.quorum.stop)
+    def successes(self) -> list[Job]:
+        return [job for job in self.project.jobs() if job.state == "finished"]
 
-    def start_quorum(self, duration: str, size: int = 1, *options: str, tls=None, lease: str = LEASE) -> None:
-        self.make_quorum(size, *options)
-        self.quorum.start()
-        self.client = self._stack.enter_context(blocking.connect(self.quorum.endpoints, tls=tls))
-        self.client.declare(lease, duration=duration)
+    def starts(self) -> list[Job]:
+        return [job for job in self.project.jobs() if job.period == self.period]
 
-    def launch(self, line: str) -> Program:
-        """Start a command line of the page. Its Python programs run as modules, because they need not be on PATH."""
-        python = shlex.quote(sys.executable)
-        line = re.sub(r"(^|-- )(gunicorn|uvicorn|celery|leaderlease|django) ", rf"\1{python} -m \2 ", line)
-        program = Program(line, self.folder / f"program-{len(list(self.folder.glob('program-*')))}.log")
-        variables = {name: value for name, value in os.environ.items() if name != "POD_NAME"} | {
-            "LEADERLEASE_ENDPOINTS": ",".join(self.quorum.endpoints),
-            "PYTHONPATH": str(self.folder),
-            "XDG_RUNTIME_DIR": ".",  # for Gunicorn's control socket
-        }
-        program.launch(shlex.split(re.sub("^python ", f"{python} ", line)), variables, self.folder)
-        self._stack.callback(lambda: print(f"--- {program.name}\n{program.tail(40)}"))
-        self._stack.callback(kill, program)
-        return program
+    def wait_until_tick_is_near(self) -> None:
+        self.until("the tick is near", lambda: time.time() + max(self.clocks.values()) > self.period - SKEW_S)
 
-    def deploy(self, server: Server, text: str, replicas: int = 2) -> None:
-        """Write ``text`` as the recipe's file, and start the replicas."""
-        is_django = server is SERVERS["django"]
-        if is_django:
-            assert self.launch("django startproject shop .").exit_code() == 0
-            with (self.folder / "shop" / "wsgi.py").open("a") as wsgi:
-                wsgi.write(block(PAGE, "python", "shop/wsgi.py"))
-        (self.folder / server.file).write_text(text)
-        shutil.copy(scheduled_job.__file__, self.folder)
-        if is_django:
-            assert self.launch("python manage.py migrate").exit_code() == 0
-            assert not getattr(self.client.get(LEASE), "term", 0), "migrate has led"
-        self.ports = free_ports(replicas)
-        for port in self.ports:
-            listen = {"gunicorn": f" --bind 127.0.0.1:{port}", "uvicorn": f" --port {port}", "python": ""}
-            replica = self.launch(server.command + listen[server.command.split()[0]])
-            self.replicas[replica.process.pid] = replica
-
-    def start_long_job(self, name: str, replicas: int = 2) -> Job:
-        """Deploy a recipe. Return its first job, which runs until ``finish``, once all other processes stand by."""
-        server = SERVERS[name]
-        self.hold.touch()
-        self.deploy(server, with_logged_job(server.text), replicas)
-        job = until("a job runs", self.jobs)[0]
-        self.wait_for_standbys(replicas * server.processes - 1)
+    def hold_job(self) -> Job:
+        """Return the job of the period, which runs until the test removes ``hold``, once the other calls wait."""
+        self.project.hold.touch()
+        job = self.until("the job starts", self.starts)[0]
+        if self.name not in QUEUES:
+            self.project.wait_for_standbys(2 * SERVERS[self.name].processes - 1)
         return job
 
-    def wait_for_standbys(self, count: int, lease: str = LEASE) -> None:
-        def standbys() -> set[str]:
-            found = self.client.get(lease)
-            return set(found.candidates) - {found.holder.name} if found and found.holder else set()
+    def work_on(self, job: Job) -> None:
+        """Wait until the job has worked for a while, or another call has taken over."""
+        end = self.project.latest(job).valid_at + SHUTDOWN_S
+        self.until("a job works", lambda: self.starts()[-1].valid_at > end)
 
-        until(f"{count} processes stand by", lambda: len(standbys()) == count, poll_s=0.1)
+    def end_period(self) -> list[Job]:
+        """Let the job of the period succeed, and return its starts."""
+        self.project.hold.unlink(missing_ok=True)
+        self.until("the job succeeds", lambda: self.successes()[-1].period >= self.period)
+        starts = self.starts()
+        self.period += self.period_s
+        return starts
 
-    def jobs(self) -> list[Job]:
-        """Return all jobs, in the order in which they began."""
-        log = self.folder / "jobs.log"
-        found: dict[tuple[str, str], Job] = {}
-        for line in log.read_text().split("\n")[:-1] if log.exists() else ():
-            replica, process, term, began, now, state = line.split()
-            earlier = found.get((process, began))
-            valid_at = float(now) if state != "lost" else earlier.valid_at if earlier else float(began)
-            found[process, began] = Job(int(replica), int(process), int(term), float(began), valid_at, state)
-        return sorted(found.values(), key=lambda job: job.began)
+    def check(self, may_repeat: int | None = None) -> None:
+        """Wait for one more period. Check that each had one success; ``may_repeat`` can have two."""
+        self.end_period()
+        periods = [job.period for job in self.successes()]
+        if periods.count(may_repeat) == 2:
+            periods.remove(may_repeat)
+        assert periods == list(range(periods[0], periods[-1] + 1, self.period_s))
 
-    def latest(self, job: Job) -> Job:
-        return next(one for one in self.jobs() if (one.process, one.began) == (job.process, job.began))
+    def lose_majority(self) -> None:
+        for node in self.project.quorum.nodes[1:]:
+            self.project.quorum.kill(node)
 
-    def finish(self, job: Job, after_s: float) -> None:
-        """Let the job work for ``after_s`` more under a valid lease, and then end."""
-        end = self.latest(job).valid_at + after_s
-        until("the job works on", lambda: (now := self.latest(job)).valid_at > end or now.state != "running")
-        assert self.jobs()[-1].began == job.began, "another job has begun"
-        self.hold.unlink()
-        assert self.outcome(job) == "finished"
-
-    def outcome(self, job: Job) -> str:
-        until("the job ends", lambda: self.latest(job).state != "running")
-        return self.latest(job).state
-
-    def next_job(self, after: Job, is_wanted=lambda _: True) -> Job:
-        """Wait for a later job that finishes."""
-
-        def later() -> list[Job]:
-            return [
-                job for job in self.jobs() if job.began > after.began and job.state == "finished" and is_wanted(job)
-            ]
-
-        return until("a job runs again", later)[0]
-
-    def check(self) -> None:
-        """Check that no two jobs overlapped under valid leases, that terms rose, and that each had one process."""
-        for earlier, later in itertools.pairwise(self.jobs()):
-            assert earlier.valid_at < later.began, (earlier, later)
-            assert earlier.term < later.term or (earlier.term, earlier.process) == (later.term, later.process)
-
-    def check_serves(self, name: str) -> None:
-        """Check that every replica answers a request."""
-
-        def status(port: int) -> int | None:
-            with suppress(ConnectionError):
-                return ask(port, "GET", SERVERS[name].path).status
-
-        for port in self.ports if SERVERS[name].path else ():
-            assert until("the replica listens", lambda port=port: status(port)) == 200
+    def restore_majority(self) -> None:
+        for node in self.project.quorum.nodes[1:]:
+            self.project.quorum.start_node(node)
 
 
-def kill(program: Program) -> None:
-    """Kill a program with its workers, as the end of a container does."""
-    with suppress(ProcessLookupError):
-        os.killpg(program.process.pid, signal.SIGKILL)
-    program.kill()
+def is_stopped(project: Project, job: Job) -> bool:
+    """Return whether the job has noticed its loss, or ``leaderlease run`` has ended it."""
+    return project.latest(job).state == "lost" or not Path(f"/proc/{job.process}").exists()
 
 
-@pytest.fixture
-def project(tmp_path: Path) -> Iterator[Project]:
-    with ExitStack() as stack:
-        made = Project(tmp_path, stack)
-        yield made
-    made.check()
-
-
-def test_page_quotes_the_gunicorn_example_and_its_command() -> None:
-    assert (EXAMPLES / "gunicorn_app.py").read_text() == FLASK
-    assert SERVERS["gunicorn"].command in FLASK
+def terminate(name: str, replica: Program) -> None:
+    if name in ("cron", "flask-reloader"):  # These pass no signal on. A host or a terminal signals every process.
+        os.killpg(replica.process.pid, signal.SIGTERM)
+    else:
+        replica.signal(signal.SIGTERM)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", SERVERS)
+def test_first_recipe_runs_against_dev_without_a_declaration(project: Project) -> None:
+    (port,) = free_ports(1)
+    dev = project.launch(f"leaderlease dev --nodes 1 --port {port}")
+    until("the quorum runs", lambda: messages.DEV_IS_READY in dev.output)
+    project.variables["LEADERLEASE_ENDPOINTS"] = f"127.0.0.1:{port}"
+    project.deploy(SERVERS["script"], SERVERS["script"].text)
+
+    def periods() -> list[str]:
+        return re.findall(r"report of (\d+)", "".join(replica.output for replica in project.replicas.values()))
+
+    until("two reports are sent", lambda: len(periods()) >= 2)
+    assert len(set(sent := periods())) == len(sent)
+    assert dev.stop() == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [name for name in SERVERS if name != "cron"])
 def test_unchanged_recipe_runs_its_job_and_serves(project: Project, name: str) -> None:
-    project.start_quorum(ENDLESS_LEASE)
-    project.deploy(SERVERS[name], SERVERS[name].text, replicas=1)
-    (replica,) = project.replicas.values()
-    until("the job runs", lambda: "sending reminders under term 1" in replica.output)
-    project.check_serves(name)
-    replica.stop()
-    assert project.client.try_acquire(LEASE, "next"), "the lease was not released"
+    server = SERVERS[name]
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    project.write(server, server.text)
+    replica = project.add_replica(server, clock_at(0, 3600) if name == "huey" else clock_at(50, 60))
+    until("the job runs", lambda: "sending the report" in replica.output, timeout_s=2 * PATIENCE_S)
+    until("the lease is released", lambda: not project.client.get(JOB).holder)
+    project.check_serves(server)
     assert "Traceback" not in replica.output
 
 
-@pytest.mark.parametrize("name", first_in_ci(SERVERS))
-def test_sigterm_lets_the_job_finish_and_another_replica_continues(project: Project, name: str) -> None:
-    project.start_quorum(ENDLESS_LEASE)
-    job = project.start_long_job(name)
-    project.replicas[job.replica].signal(signal.SIGTERM)
-    project.finish(job, after_s=TICKS_S)
-    project.next_job(job, lambda later: later.replica != job.replica)
-    assert project.replicas[job.replica].exit_code() in (0, -signal.SIGTERM)  # uvicorn raises the signal again
+@pytest.mark.parametrize("name", first_in_ci(["script", "starlette", "django-uwsgi", "schedule", "huey", "cron"]))
+def test_waiting_call_takes_over_after_a_kill_in_the_job(project: Project, name: str) -> None:
+    project.start_quorum(JOB, SHORT_LEASE)
+    schedule = Schedule.start(project, name)
+    job = schedule.hold_job()
+    kill(project.replicas[job.replica])
+    schedule.until("another call takes over", lambda: schedule.starts()[1:])
+    assert schedule.end_period()[-1].replica != job.replica
+    schedule.check()
+
+
+@pytest.mark.slow
+def test_second_tick_of_a_queue_takes_over_after_a_kill_in_the_job(project: Project) -> None:
+    project.start_quorum(JOB, SHORT_LEASE)
+    schedule = Schedule.start(project, "arq", 30, lambda text: replace(text, "{0, 30}", "{0, 15, 30, 45}"))
+    kill(project.replicas[schedule.hold_job().replica])
+    assert len(schedule.end_period()) == 2
+    schedule.check()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["script", "starlette", "celery", "arq", "cron"])
+def test_late_replica_runs_the_job_after_a_kill_before_the_tick(project: Project, name: str) -> None:
+    project.start_quorum(JOB, SHORT_LEASE)
+    schedule = Schedule.start(project, name)
+    early, late = schedule.clocks
+    schedule.wait_until_tick_is_near()
+    kill(project.replicas[early])
+    assert schedule.end_period()[-1].replica == late
+    schedule.check()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", SERVERS)
-def test_transfer_waits_for_a_job_of_twice_the_duration(project: Project, name: str) -> None:
-    project.start_quorum(SHORT_LEASE)
-    job = project.start_long_job(name)
-    project.client.step_down(LEASE, term=job.term)
-    project.check_serves(name)
-    project.finish(job, after_s=2 * SHORT_LEASE_S)
-    assert project.next_job(job).process != job.process
+def test_rollout_misses_and_repeats_no_period(project: Project, name: str) -> None:
+    """One replica is replaced during its job. The other ends during the job of the next period."""
+    project.start_quorum(JOB, SHORT_LEASE if name in INTERRUPTED else ENDLESS_LEASE)
+    schedule = Schedule.start(project, name)
+    job = schedule.hold_job()
+    (other,) = set(project.replicas) - {job.replica}
+    schedule.add_replica(schedule.clocks[job.replica])
+    for old in (job.replica, other):
+        terminate(name, project.replicas[old])
+        schedule.work_on(job)
+        starts = schedule.end_period()
+        assert name in INTERRUPTED or len(starts) == 1
+        project.replicas[old].exit_code()
+        if old != other:
+            job = schedule.hold_job()
+    schedule.check()
 
 
 @pytest.mark.slow
-def test_reload_lets_the_job_finish_and_a_new_worker_continues(project: Project) -> None:
-    project.start_quorum(ENDLESS_LEASE)
-    job = project.start_long_job("gunicorn", replicas=1)
-    old = set(project.client.get(LEASE).candidates)
-    project.replicas[job.replica].signal(signal.SIGHUP)
-    until("the new workers stand by", lambda: len(set(project.client.get(LEASE).candidates) - old) == 2, poll_s=0.1)
-    project.finish(job, after_s=TICKS_S)
-    assert not any(name.endswith(f"-{project.next_job(job).process}") for name in old)
-    assert project.next_job(job).process != job.process
+@pytest.mark.parametrize("name", ["script", "starlette", "schedule", "cron"])
+def test_frozen_job_is_taken_over_and_stops_before_its_last_step(project: Project, name: str) -> None:
+    project.start_quorum(JOB, SHORT_LEASE)
+    schedule = Schedule.start(project, name)
+    job = schedule.hold_job()
+    os.killpg(job.replica, signal.SIGSTOP)
+    schedule.until("another call takes over", lambda: schedule.starts()[1:])
+    successor = schedule.end_period()[-1]
+    os.killpg(job.replica, signal.SIGCONT)
+    until("the frozen job stops", lambda: is_stopped(project, job))
+    until("the result is recorded", lambda: not project.client.get(JOB).holder)
+    kill(project.replicas[successor.replica])  # The schedule of the frozen replica must have survived.
+    schedule.check()
 
 
 @pytest.mark.slow
-def test_another_replica_continues_after_sigkill(project: Project) -> None:
-    project.start_quorum(SHORT_LEASE)
-    job = project.start_long_job("fastapi")
-    kill(project.replicas[job.replica])
-    project.hold.unlink()
-    project.next_job(job, lambda later: later.replica != job.replica)
+@pytest.mark.parametrize("name", ["script", "starlette", "schedule", "cron"])
+def test_job_that_stops_without_a_majority_is_taken_over_when_it_returns(project: Project, name: str) -> None:
+    project.start_quorum(JOB, SHORT_LEASE, 3)
+    schedule = Schedule.start(project, name, OUTAGE_PERIOD_S)
+    job = schedule.hold_job()
+    schedule.lose_majority()
+    until("the job stops", lambda: is_stopped(project, job))
+    project.check_serves(SERVERS[name])
+    schedule.restore_majority()
+    assert schedule.end_period()[-1].term > job.term
+    schedule.check()
 
 
 @pytest.mark.slow
-def test_leader_stays_when_its_job_raises(project: Project) -> None:
-    project.start_quorum(ENDLESS_LEASE)
-    job = project.start_long_job("django")
+@pytest.mark.parametrize("name", ["script", "gevent"])
+def test_tick_without_a_majority_warns_and_runs_when_it_returns(project: Project, name: str) -> None:
+    project.start_quorum(JOB, SHORT_LEASE, 3)
+    schedule = Schedule.start(project, name, OUTAGE_PERIOD_S)
+    schedule.wait_until_tick_is_near()
+    schedule.lose_majority()
+    for replica in project.replicas.values():
+        schedule.until("the call warns", lambda replica=replica: f"{JOB}: " in replica.output)
+    project.check_serves(SERVERS[name])
+    schedule.restore_majority()
+    assert len(schedule.end_period()) == 1
+    schedule.check()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["script", "cron"])
+def test_success_that_cannot_be_recorded_is_reported_and_may_repeat(project: Project, name: str) -> None:
+    project.start_quorum(JOB, "10s", 3)  # The job must finish without a renewal.
+    schedule = Schedule.start(project, name, 60)  # The call tries to record its result for 30 s.
+    job = schedule.hold_job()
+    schedule.lose_majority()
+    assert schedule.end_period()[0].state == "finished"
+    until("the call reports it", lambda: messages.RESULT_IS_NOT_RECORDED in project.replicas[job.replica].output)
+    schedule.restore_majority()
+    schedule.check(may_repeat=job.period)
+
+
+@pytest.mark.slow
+def test_failure_is_logged_and_ends_only_its_period(project: Project) -> None:
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    schedule = Schedule.start(project, "django-gunicorn")
+    job = schedule.hold_job()
     project.fail.touch()
     project.hold.unlink()
-    assert project.outcome(job) == "failed"
     until("the error is logged", lambda: scheduled_job.FAILURE in project.replicas[job.replica].output)
     project.fail.unlink()
-    assert project.next_job(job).term == job.term
+    schedule.until("the job succeeds", lambda: schedule.successes()[-1].period > job.period)
+    assert [start.state for start in schedule.starts()] == ["failed"]
 
 
 @pytest.mark.slow
-def test_replicas_serve_and_say_why_no_job_runs_until_a_late_quorum_starts(project: Project) -> None:
-    project.make_quorum()
-    project.deploy(SERVERS["gevent"], with_logged_job(FLASK))
-    for replica in project.replicas.values():
-        until("it names the node", lambda replica=replica: project.quorum.endpoints[0] in replica.output)
-    project.check_serves("gevent")
-    assert project.jobs() == []
-    project.quorum.start()
-    until("a job runs", lambda: any(job.state == "finished" for job in project.jobs()))
+def test_reloader_of_flask_runs_only_the_new_code(project: Project) -> None:
+    server = SERVERS["flask-reloader"]
+    project.start_quorum(JOB, SHORT_LEASE)
+    project.deploy(server, server.text, replicas=1)
+    (replica,) = project.replicas.values()
+    until("the job runs", lambda: "sending the report" in replica.output)
+    (project.folder / server.file).write_text(replace(server.text, "sending the report", "sending the news"))
+    until("the new code runs three times", lambda: replica.output.count("sending the news") >= 3)
+    assert "sending the report" not in replica.output.partition("sending the news")[2]
 
 
 @pytest.mark.slow
-def test_job_stops_without_a_majority_and_runs_again_with_one(project: Project) -> None:
-    project.start_quorum(SHORT_LEASE, 3)
-    job = project.start_long_job("starlette")
-    for node in project.quorum.nodes[1:]:
-        project.quorum.kill(node)
-    assert project.outcome(job) == "lost"
-    project.check_serves("starlette")
-    project.hold.unlink()
-    for node in project.quorum.nodes[1:]:
-        project.quorum.start_node(node)
-    assert project.next_job(job).term > job.term
-
-
-@pytest.mark.slow
-def test_job_and_leader_continue_when_their_node_is_killed(project: Project) -> None:
-    project.start_quorum(SHORT_LEASE, 3)
-    job = project.start_long_job("script")
-    project.quorum.kill(project.quorum.nodes[0])  # Clients use the first endpoint that answers.
-    project.finish(job, after_s=2 * SHORT_LEASE_S)
-    assert project.next_job(job).term == job.term
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", ["gunicorn", "gevent"])
-def test_jobs_run_and_hand_over_with_tls(project: Project, name: str) -> None:
+@pytest.mark.parametrize("name", ["preload", "gevent"])
+def test_job_runs_once_per_period_with_tls(project: Project, name: str) -> None:
     files = cert, key, ca = tuple(map(str, issue_files(trustme.CA(), project.folder / "tls")))
     options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, "--tls-client-auth")
-    project.start_quorum(ENDLESS_LEASE, 1, *options, tls=files)
-    project.deploy(SERVERS[name], replace(with_logged_job(FLASK), f'"{LEASE}"', f'"{LEASE}", tls={files}'))
-    job = until("a job runs", project.jobs)[0]
-    project.wait_for_standbys(3)
-    project.client.step_down(LEASE, term=job.term)
-    project.next_job(job, lambda later: later.process != job.process)
+    project.start_quorum(JOB, ENDLESS_LEASE, 1, *options, tls=files)
+    Schedule.start(project, name, text=lambda text: replace(text, f'"{JOB}"', f'"{JOB}", tls={files}')).check()
 
 
 @pytest.mark.slow
-def test_misspelt_name_is_reported_at_each_tick_until_it_is_declared(project: Project) -> None:
-    project.start_quorum(ENDLESS_LEASE, 1, "--no-auto-declare")
-    project.deploy(SERVERS["script"], replace(with_logged_job(SERVERS["script"].text), LEASE, "shop/male"), replicas=1)
-    (replica,) = project.replicas.values()
-    until("two ticks fail", lambda: replica.output.count("LeaseRefused: ") >= 2)
-    project.client.declare("shop/male", duration=ENDLESS_LEASE)
-    until("a job runs", project.jobs)
+def test_job_is_repeated_by_hand_under_its_lease(project: Project) -> None:
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    (project.folder / "jobs.py").write_text(replace(SERVERS["script"].text, "scheduler.start()", ""))
+    by_schedule = "python -c 'from jobs import send_report; send_report()'"
+    clock_s = clock_at(0, 10)
+    for line in (by_schedule, command("leaderlease run --once ")):
+        program = project.launch(line, clock_s)
+        assert program.exit_code() == 0
+        assert "sending the report" in program.output
 
 
 @pytest.mark.slow
-def test_one_celery_beat_sends_at_a_time_through_a_transfer_and_sigterm(project: Project) -> None:
-    """A task logs the process that sent it. The one worker runs the tasks in the order in which they were sent."""
-    project.start_quorum(ENDLESS_LEASE, lease="shop/beat")
-    write_celery_settings(project.folder)
-    (project.folder / "tasks.py").write_text(replace(block(PAGE, "python", "# tasks.py"), "5.0", "0.5"))
-    worker = project.launch(command("tasks worker") + " --pool solo")
+def test_one_celery_beat_at_a_time_does_not_send_a_task_again_after_two_handovers(project: Project) -> None:
+    """The task is due once a day. The beats log what they send, because ``once_per`` would hide a repetition."""
+    project.start_quorum("shop/beat", ENDLESS_LEASE)
+    clock_s = clock_at(20, 24 * 3600)
+    text = replace(SERVERS["celery"].text, 'minute="*"', "hour=0, minute=1")
+    project.write(SERVERS["celery"], text + 'app.conf.beat_schedule["pulse"] = {"task": "pulse", "schedule": 1.0}\n')
+    line = f"{command('leaderlease run --lease shop/beat')} --loglevel info"
     # Each replica has its own disk.
-    beats = [project.launch(f"{command('tasks beat')} --schedule beat-{number}") for number in range(2)]
+    beats = [project.launch(f"{line} --schedule beat-{number}", clock_s) for number in range(2)]
 
-    def senders() -> list[str]:
-        return [sender for sender, _ in itertools.groupby(re.findall(r"gen(\d+)@", worker.output))]
+    def sent(task: str) -> list[int]:
+        return [beat.output.count(f"Sending due task {task}") for beat in beats]
 
-    until("a beat sends", senders)
-    project.wait_for_standbys(1, "shop/beat")
+    until("a beat sends", lambda: any(sent("pulse")))
+    first = 1 - sent("pulse").index(0)
+    project.wait_for_standbys(1)
     project.client.step_down("shop/beat")
-    until("the other beat sends", lambda: len(senders()) >= 2)
-    project.wait_for_standbys(1, "shop/beat")
-    assert next(beat for beat in beats if "term 2" in beat.output).stop() == 0
-    until("the first replica sends again", lambda: len(senders()) >= 3)
-    assert len(senders()) == len(set(senders())) == 3
+    until("the other beat sends the daily task", lambda: sent("report")[1 - first])
+    pulses = sent("pulse")[first]
+    assert beats[1 - first].stop() == 0
+    until("the first beat sends again", lambda: sent("pulse")[first] > pulses + 1)
+    assert sum(sent("report")) == 1

@@ -2,7 +2,6 @@
 
 import shlex
 import shutil
-import signal
 import socket
 from pathlib import Path
 
@@ -15,18 +14,13 @@ from support.waiting import until
 
 
 def test_crontab_recipe_runs_job_once_across_three_hosts(recipes: Recipes, tmp_path: Path) -> None:
-    """The wrapper keeps the lease after the job exits, so hosts that start later skip the job."""
-    line = next(one for one in block("run.md", "crontab").splitlines() if one.startswith("*"))
+    line = next(one for one in block("run.md", "crontab").splitlines() if " root " in one)
     words = shlex.split(line)[6:]
     log = tmp_path / "log"
-    first = recipes.start(words, f"echo $LEASE_TERM >> {log}")
-    until("the job has run", log.exists)
-    others = [recipes.start(words, f"echo $LEASE_TERM >> {log}", identity=name) for name in ("bob", "carol")]
-    assert [other.exit_code() for other in others] == [75, 75]
-    assert first.is_running
-    first.signal(signal.SIGTERM)
-    assert first.exit_code() == 0
-    assert log.read_text() == "1\n"
+    hosts = [recipes.start(words, f"echo $LEASE_PERIOD >> {log}", identity=name) for name in ("alice", "bob", "carol")]
+    assert [host.exit_code() for host in hosts] == [0, 0, 0]
+    periods = log.read_text().split()
+    assert len(periods) == len(set(periods)) > 0  # A second period can begin at midnight.
 
 
 def test_ci_recipe_works_without_a_terminal(recipes: Recipes) -> None:
