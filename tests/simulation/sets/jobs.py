@@ -49,8 +49,6 @@ ERA_S = 12
 """When the faults of the first era end, in a run with two eras."""
 RECOVERY_S = 10
 """Time for the nodes to recover from the last fault, and for all leases to expire."""
-CALM_GAP_S = 0.3
-"""The time between the calls without faults. With four members, simultaneous ones can keep outbidding each other."""
 
 
 class JobMachines(Machines):
@@ -180,11 +178,7 @@ class JobWorld(Stage):
         length_s, ledger = self.lengths_s[name], self._eras[-1][name]
         await asyncio.sleep(length_s - _now_s() % length_s)
         before = ledger.runs.total()
-        calls = []
-        for _ in range(REPLICAS):
-            calls.append(self._start(self._call(name, skew_s=0)))
-            await asyncio.sleep(CALM_GAP_S)
-        await asyncio.gather(*calls)
+        await asyncio.gather(*(self._start(self._call(name, skew_s=0)) for _ in range(REPLICAS)))
         if (runs := ledger.runs.total() - before) != 1 or ledger.latest[1] != SUCCEEDED:
             raise Violation(f"progress: without faults, {name} has run {runs} times, and its record is {ledger.latest}")
 

@@ -221,7 +221,7 @@ def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.Bal
         # The candidate's term has ended (H18). Waiting cannot change that, so deny it now. The lease may be free.
         _answer_if_queued(step, DenyRequest(candidate, event.seen, retry_after_ms=None))
     else:
-        lease.failures = 0
+        failures, lease.failures = lease.failures, 0
         if event.outcome is Outcome.COMPLETED and value is not None:
             step.effects.append(AnnounceChosen(event.ballot, value, "acquired"))
         if event.seen is not None and event.seen.nonce == candidate.nonce:
@@ -232,14 +232,16 @@ def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.Bal
             if candidate.held_term:
                 _answer_if_queued(step, DenyRequest(candidate, event.seen, event.free_in_ms))
             deny_non_waiting(step, event.seen, event.free_in_ms)
-            _wait_for_holder(step, candidate, event.free_in_ms)
+            _wait_for_holder(step, candidate, event.free_in_ms, failures=failures)
 
 
-def _wait_for_holder(step: Step, candidate: Candidate, free_in_ms: int | None) -> None:
+def _wait_for_holder(step: Step, candidate: Candidate, free_in_ms: int | None, *, failures: int) -> None:
     value = step.context.value
     if candidate.is_waiting and value is not None and value.nonce == candidate.nonce:
         # This member accepted the candidate, and has missed or rejected the value that won. Only a backoff delays a
         # candidate that seems to hold the lease, and this member would not notice the winner's release.
+        # The backoff must keep growing, or this member's prepares could outbid every accept of the other candidate.
+        step.lease.failures = failures
         _back_off(step)
     else:
         pause_while_held(step, free_in_ms)
