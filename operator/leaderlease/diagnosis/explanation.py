@@ -47,12 +47,14 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
         result: ``Succeeded`` or ``Failed``. Without a result, ``Running`` while the lease is held, else ``Unfinished``.
         starts: How often the job has started in that period. None once there is a result.
         succeeded_at_ms: The latest success in any period, or None if there was none.
+        ran_at: The identity of the caller that has recorded the result, or else the latest start.
     """
 
     period_start_ms: int
     result: str
     starts: int | None
     succeeded_at_ms: int | None
+    ran_at: str
 
 
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):

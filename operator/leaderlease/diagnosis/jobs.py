@@ -33,6 +33,7 @@ def job_of(facts: Facts) -> Job | None:
         result=result or (RUNNING if is_held else UNFINISHED),
         starts=None if result else record.step,
         succeeded_at_ms=record.succeeded_s * 1_000 or None,
+        ran_at=record.caller,
     )
 
 
@@ -60,7 +61,7 @@ def between_runs(job: Job) -> Cause:
         advice = "If the job should have run since, read the log of its scheduler"
         return Cause(causes.JOB_SUCCEEDED, "the lease is vacant between two runs, as it should be", advice)
     if job.result == FAILED:
-        advice = "Read the log of the replica that ran the job"
-        return Cause(causes.JOB_FAILED, "the latest run has failed, and is not repeated in its period", advice)
-    advice = "Find out why the latest holder has stopped, and whether the work must be repeated before the next period"
+        advice = f"Read the log of {job.ran_at}, which ran the job"
+        return Cause(causes.JOB_FAILED, "the next run is due in a later period", advice)
+    advice = f"Find out why {job.ran_at} has stopped, and whether the work must be repeated before the next period"
     return Cause(causes.JOB_UNFINISHED, "the latest run was interrupted, and no caller has taken over", advice)

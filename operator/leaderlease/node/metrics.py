@@ -217,7 +217,7 @@ def _jobs(records: Iterable[tuple[str, JobRecord]]) -> Iterator[Metric]:
     yield _gauge("job_last_success_timestamp_seconds", text, successes)
 
 
-def _leases(sessions: Sessions, *, jobs_dropped: int) -> Iterator[Metric]:
+def _leases(sessions: Sessions, *, jobs_dropped: int = 0) -> Iterator[Metric]:
     driver = sessions.driver
     now_ms = driver.ports.now_ms()
     waiting = {key: len(lease.queue) for key, lease in sessions.leases.states.items() if lease.queue}

@@ -113,12 +113,13 @@ def test_job_runs_once_in_each_period_and_leaves_nothing_open(job, admin, name, 
         first.check()
 
 
-def test_failure_reaches_its_caller_and_ends_the_period(job, name, caplog):
+def test_failure_reaches_its_caller_and_ends_the_period(job, name, caplog, monkeypatch):
+    monkeypatch.setenv("POD_NAME", "web-7")
     call = job()
     with raises(ValueError, "no data"):
         call(fail(ValueError("no data")))
     assert call(never) is None
-    names(*logged(caplog, logging.WARNING), name, "failed")
+    names(*logged(caplog, logging.WARNING), name, "failed", "web-7")
 
 
 @pytest.mark.parametrize("error", [None, SystemExit(0)])

@@ -12,7 +12,7 @@ from leaderlease.wire.session.periods import FAILED, SUCCEEDED, JobRecord
 from unit.diagnosis.test_explain import HELD, VACANT, explained, pod
 
 IDLE = pod(sidecar="direct")
-DONE = JobRecord(start_s=86_400, step=SUCCEEDED, succeeded_s=90_000)
+DONE = JobRecord(start_s=86_400, step=SUCCEEDED, succeeded_s=90_000, caller="web-1")
 
 
 def of_key(*pods: PodFacts, **changes: Any) -> Explanation:
@@ -26,7 +26,10 @@ def of_key(*pods: PodFacts, **changes: Any) -> Explanation:
 def test_vacant_job_is_explained_by_its_record(ask: Any, step: int, result: str, starts: int | None) -> None:
     found = ask(IDLE, record=replace(DONE, step=step))
     assert (found.reason, found.candidates, found.command) == (f"Job{result}", (), "")
-    assert found.job == Job(period_start_ms=86_400_000, result=result, starts=starts, succeeded_at_ms=90_000_000)
+    assert found.job == Job(
+        period_start_ms=86_400_000, result=result, starts=starts, succeeded_at_ms=90_000_000, ran_at="web-1"
+    )
+    assert result == "Succeeded" or "web-1" in found.advice
     assert "1970-01-02 00:00:00" in found.message
     assert "1970-01-02 01:00:00" in found.message
 
@@ -35,7 +38,7 @@ def test_first_run_is_held_and_has_no_success() -> None:
     found = explained(lease=HELD, record=JobRecord(start_s=60, step=1))
     assert (found.reason, found.job) == (
         "Held",
-        Job(period_start_ms=60_000, result="Running", starts=1, succeeded_at_ms=None),
+        Job(period_start_ms=60_000, result="Running", starts=1, succeeded_at_ms=None, ran_at=""),
     )
 
 

@@ -22,11 +22,13 @@ class JobRecord(msgspec.Struct, frozen=True, array_like=True):
         start_s: The start of that period, in Unix seconds.
         step: ``NO_STEP`` if the job has never started.
         succeeded_s: When a node last recorded a success in any period, by its clock, or 0. It decides nothing.
+        caller: The name of the client that has recorded the step. It decides nothing either.
     """
 
     start_s: int = 0
     step: int = NO_STEP
     succeeded_s: int = 0
+    caller: str = ""
 
     @property
     def rank(self) -> tuple[int, int]:
@@ -67,4 +69,4 @@ def describe(record: JobRecord) -> str:
     """Return what the record of a job that has started says, as a clause."""
     starts = "once" if record.step == 1 else f"{record.step} times"
     what = {FAILED: "failed", SUCCEEDED: "succeeded"}.get(record.step, f"started {starts} without a result")
-    return f"the job has {what} in the period of {shown_period(record.start_s)}"
+    return f"the job has {what} in the period of {shown_period(record.start_s)} (it ran at {record.caller})"
