@@ -32,10 +32,12 @@ from leaderlease.sidecar.api import metrics as sidecar_metrics
 from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.view import View
 from leaderlease.wire.session import Spec, Transition
+from leaderlease.wire.session.periods import FAILED, SUCCEEDED
 from support.controller import Listener, empty_cache
 from support.core import ALICE, BOB
 from support.dashboard import CHART_FILES, metrics_of
 from support.eras import recover
+from support.jobs import ask
 from support.nodes import NAME, Cluster, declare, holding
 from support.observations import HEALTHY
 from support.prerequisites import require
@@ -89,6 +91,13 @@ def in_lock_delay(*, is_asked: bool = True) -> Scrapes:
     holding(cluster).cut()
     cluster.run(3_000)
     return asked(cluster) if is_asked else nodes(cluster)
+
+
+def job_at(step: int) -> Scrapes:
+    cluster = Cluster()
+    declare(cluster, Spec(HOUR_MS, keys=True))
+    assert ask(cluster, step, name=f"{NAME}/report").step == step
+    return nodes(cluster)
 
 
 def locks_waiting() -> Scrapes:
@@ -211,6 +220,10 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     ),
     causes.HEALTHY: ((IDLE_KEYS, QUIET),),
     causes.FREE: ((IDLE_KEYS, QUIET),),
+    # No lease is wanted between two runs. The manual has the user's own rule for a missed job.
+    causes.JOB_SUCCEEDED: ((partial(job_at, SUCCEEDED), QUIET),),
+    causes.JOB_FAILED: ((partial(job_at, FAILED), QUIET),),
+    causes.JOB_UNFINISHED: ((partial(job_at, 1), QUIET),),
     # Their shards still have owners. ``test_situations.py`` has the warning about a drain.
     causes.OWNER_SILENT: (),
     causes.DRAIN_STUCK: (),
