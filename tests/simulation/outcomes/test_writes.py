@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.paxos.messages import Accept, Accepted, CopyPage, Peek, Prepare, StepDown
+from leaderlease.paxos.messages import Accepted, StepDown
 from leaderlease.wire.session import Done
+from support.rival_writes import read_twice_after_rival_writes
 from support.served import ServedCluster, endpoint, simulate
 
 NAME = "shop/a"
@@ -169,33 +170,12 @@ def test_s19_declaration_that_was_never_sent_fails_for_lack_of_a_majority() -> N
 
 def test_s8_count_of_shards_that_only_copies_have_spread_does_not_change_after_it_was_read() -> None:
     async def scenario(cluster: ServedCluster) -> tuple[int, int]:
-        send, reply = cluster.send, cluster.reply
         first, second = await _client(cluster, "1"), await _client(cluster, "3")
-
-        def send_unless_lost(source: str, target: str, message: Any) -> None:
-            if type(message) is not Accept and not (source + target == "31" and type(message) in (Peek, Prepare)):
-                send(source, target, message)
-
-        def reply_late_from_3(source: str, target: str, message: Any) -> None:
-            cluster.at(2_000 * (source == "3" and type(message) is CopyPage), lambda: reply(source, target, message))
-
-        # Nodes 1 and 3 each store their own value, and the power fails before another node has it.
-        cluster.send = send_unless_lost
-        for client, count in ((first, 4), (second, 8)):
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(client.declare(NAME, shards=count), 0.02)
-        for member in "123":
-            cluster.crash(member)
-        cluster.send = send
-        cluster.heal()
-        await asyncio.sleep(5)
-        cluster.reply = reply_late_from_3
-        await first.quorum.compact()
-        await asyncio.sleep(60)
-        before = await first.declaration(NAME)
-        cluster.crash("2")
-        await asyncio.sleep(5)
-        return before.spec.shards, (await first.declaration(NAME)).spec.shards
+        writes = (lambda: first.declare(NAME, shards=4), lambda: second.declare(NAME, shards=8))
+        before, after = await read_twice_after_rival_writes(
+            cluster, first, writes=writes, read=lambda: first.declaration(NAME)
+        )
+        return before.spec.shards, after.spec.shards
 
     before, after = simulate(scenario)
     assert before == after

@@ -4,9 +4,6 @@
 """
 
 import logging
-import os
-import secrets
-from collections import Counter
 from typing import Any
 
 import pytest
@@ -19,10 +16,10 @@ from leaderlease.node.engine.requests import periods
 from leaderlease.wire.session.periods import JobRecord
 from simulation.sets import jobs
 from simulation.sets.jobs import run_seed
+from simulation.sets.new_seeds import events_of_new_seeds
 from support.checkers.history import Violation
 
 SEEDS = (0, 1)
-FIRST = int(os.environ.get("SIM_FIRST") or secrets.randbelow(1 << 40))
 NEW_SEEDS = 100
 FEW = 25
 EVENTS = {
@@ -44,14 +41,7 @@ def test_records_never_fall_and_jobs_start_only_as_they_allow(seed: int, caplog:
 @pytest.mark.timeout(3_600)
 def test_new_seeds_of_jobs_violate_no_rule_and_reach_every_event(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL, "leaderlease")
-    seen = Counter[str]()
-    for seed in range(FIRST, FIRST + NEW_SEEDS):
-        try:
-            seen += run_seed(seed).seen
-        except Exception as error:
-            error.add_note(f"seed {seed}")
-            raise
-    assert not EVENTS - set(seen)
+    assert not EVENTS - events_of_new_seeds(run_seed, NEW_SEEDS)
 
 
 @pytest.mark.slow

@@ -4,9 +4,6 @@
 """
 
 import logging
-import os
-import secrets
-from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
@@ -16,6 +13,7 @@ from leaderlease import Lease
 from leaderlease.client import balancer
 from leaderlease.client.core import balance
 from leaderlease.node.engine.requests import declaring
+from simulation.sets.new_seeds import events_of_new_seeds
 from simulation.sets.world import run_seed
 from support.checkers.history import Violation
 
@@ -23,7 +21,6 @@ SEEDS = (
     3,
     936343182835,  # The work ends after a loss, and its release arrives before the validity ends.
 )
-FIRST = int(os.environ.get("SIM_FIRST") or secrets.randbelow(1 << 40))
 NEW_SEEDS = 50
 FEW = 12
 EVENTS = {
@@ -44,14 +41,7 @@ def test_parts_have_one_believer_and_shards_settle_evenly(seed: int, caplog: pyt
 @pytest.mark.timeout(3_600)
 def test_new_seeds_of_sets_violate_no_invariant_and_reach_every_event(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL, "leaderlease")
-    seen = Counter[str]()
-    for seed in range(FIRST, FIRST + NEW_SEEDS):
-        try:
-            seen += run_seed(seed).seen
-        except Exception as error:
-            error.add_note(f"seed {seed}")
-            raise
-    assert not EVENTS - set(seen)
+    assert not EVENTS - events_of_new_seeds(run_seed, NEW_SEEDS)
 
 
 @pytest.mark.slow

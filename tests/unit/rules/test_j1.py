@@ -1,8 +1,6 @@
 """The record of a scheduled job never falls, and outlasts everything but its era (J1)."""
 
-import asyncio
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
@@ -10,12 +8,13 @@ from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.core.settling import CHOSEN_MAX_MS
 from leaderlease.node.engine.grants.declarations import WRITE_MAX_MS
 from leaderlease.node.engine.requests.periods import PERIOD
-from leaderlease.paxos.messages import Accept, Accepted, CopyPage, Peek, Peeked, Prepare, SyncPage
+from leaderlease.paxos.messages import Accept, Accepted, Peeked, Prepare, SyncPage
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.periods import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from support.eras import recover
 from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Cluster, declare, holding, of_kind
+from support.rival_writes import read_twice_after_rival_writes
 from support.served import ServedCluster, endpoint, simulate
 
 LATER_S = START_S + 10
@@ -116,33 +115,12 @@ def test_j1_read_completes_a_half_written_record_before_it_reports_it() -> None:
 
 def test_j1_record_that_only_copies_have_spread_does_not_fall_after_it_was_read() -> None:
     async def scenario(cluster: ServedCluster) -> tuple[JobRecord, JobRecord]:
-        send, reply = cluster.send, cluster.reply
         first, second = await cluster.client("first", endpoint("1")), await cluster.client("second", endpoint("3"))
-
-        def send_unless_lost(source: str, target: str, message: Any) -> None:
-            if type(message) is not Accept and not (source + target == "31" and type(message) in (Peek, Prepare)):
-                send(source, target, message)
-
-        def reply_late_from_3(source: str, target: str, message: Any) -> None:
-            cluster.at(2_000 * (source == "3" and type(message) is CopyPage), lambda: reply(source, target, message))
-
-        # Member 1 stores a result, and member 3 a start under a higher ballot. Then the power fails.
-        cluster.send = send_unless_lost
-        for client, step in ((first, FAILED), (second, 1)):
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(raise_record(client, NAME, start_s=START_S, step=step, timeout_s=1), 0.02)
-        for member in "123":
-            cluster.crash(member)
-        cluster.send = send
-        cluster.heal()
-        await asyncio.sleep(5)
-        cluster.reply = reply_late_from_3
-        await first.quorum.compact()
-        await asyncio.sleep(60)
-        before = await read_record(first, NAME)
-        cluster.crash("2")
-        await asyncio.sleep(5)
-        return before, await read_record(first, NAME)
+        writes = (
+            lambda: raise_record(first, NAME, start_s=START_S, step=FAILED, timeout_s=1),
+            lambda: raise_record(second, NAME, start_s=START_S, step=1, timeout_s=1),
+        )
+        return await read_twice_after_rival_writes(cluster, first, writes=writes, read=lambda: read_record(first, NAME))
 
     before, after = simulate(scenario)
     assert before == after != JobRecord()
