@@ -21,6 +21,7 @@ from leaderlease.cli.output import NOTHING, Stream, clock_time, output_option
 from leaderlease.cli.terminal import PLAIN_WIDTH, Output
 from leaderlease.client.sdk import Client
 from leaderlease.client.transport.endpoints import ENDPOINTS_VARIABLE
+from leaderlease.conventions.sets import AutoSets
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.foreground import Stopped, run_until_stopped
 from leaderlease.local.quorum import PORT_FIRST, LocalQuorum, remembered_quorum
@@ -86,7 +87,7 @@ async def _serve(nodes: int | None, data: Path | None, port: int | None, output:
         remembered = remembered_quorum(folder)
         size = nodes or (len(remembered[1]) if remembered is not None else SIZE)
         first_port = port or (0 if remembered is not None else PORT_FIRST)
-        quorum = LocalQuorum(folder, size, first_port=first_port, declares_job_sets=True, options=REPLACES)
+        quorum = LocalQuorum(folder, size, first_port=first_port, auto_sets=AutoSets.OF_JOBS, options=REPLACES)
         await Dev(quorum, console, output).serve(is_kept=data is not None)
 
 

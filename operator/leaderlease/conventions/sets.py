@@ -1,16 +1,25 @@
 """The names of the parts of a set of shards (P1), and the share of each seat (P14)."""
 
 from collections.abc import Collection
+from enum import StrEnum
 from typing import Final
 
-JOB_SETS_VARIABLE: Final = "_LEADERLEASE_DECLARES_JOB_SETS"
-"""Tells the nodes of ``dev`` to declare the sets of scheduled jobs. It is no flag, because no other node should."""
+AUTO_SETS_VARIABLE: Final = "_LEADERLEASE_AUTO_SETS"
+"""Passes an ``AutoSets`` to the nodes of ``dev`` and of tests. It is not a flag: no other node should use it."""
 SHARDS_MAX: Final = 256
 SEATS_MAX: Final = 128
 """Maximum number of candidates that share the shards of one set."""
 
 _SHARDS: Final = {str(number): number for number in range(SHARDS_MAX)}
 _SEATS: Final = {f"seat-{number}": number for number in range(SEATS_MAX)}
+
+
+class AutoSets(StrEnum):
+    """The sets of keys that a node declares when they are first used."""
+
+    NONE = ""
+    OF_JOBS = "jobs"
+    ALL = "all"
 
 
 def shard_name(name: str, shard: int) -> str:

@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.conventions.sets import AutoSets
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.hosts import is_loopback, parse_address, parse_listen, refuse_address
 from leaderlease.parsing.names import LABEL_FORM, UUID_HINT, is_label, parse_uuid
@@ -60,7 +61,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         listen_peer: The host:port for peer connections.
         listen_http: The host:port for HTTP. If empty, HTTP is disabled.
         auto_declare: Allow clients to acquire undeclared leases.
-        declares_job_sets: Declare the set of keys that a scheduled job needs. Only ``LocalQuorum`` sets this.
+        auto_sets: The sets of keys to declare when they are first used. Only ``LocalQuorum`` sets this.
         tls_cert: A PEM certificate file, which requires ``tls_key`` and ``tls_ca``. With TLS, members verify each other
             and clients verify the node.
         tls_client_auth: Require clients to present a certificate signed by the same CA.
@@ -92,7 +93,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     listen_peer: str = f"127.0.0.1:{PORT_PEER}"
     listen_http: str = f"127.0.0.1:{PORT_HTTP}"
     auto_declare: bool = False
-    declares_job_sets: bool = False
+    auto_sets: AutoSets = AutoSets.NONE
     tls_cert: Path | None = None
     tls_key: Path | None = None
     tls_ca: Path | None = None

@@ -21,6 +21,7 @@ from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesChanged
 from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
 from leaderlease.node.engine.requests.auth import Principal, admission_refusal
+from leaderlease.node.engine.requests.key_sets import KeySets
 from leaderlease.node.engine.requests.parts import name_refusal, undeclared
 from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.node.engine.views.corrections import Views
@@ -49,6 +50,7 @@ class Admission:
         reads: Reads,
         leases: Leases,
         declarations: Declarations,
+        sets: KeySets,
         locks: Locks,
         readiness: Readiness,
         preferences: Preferences,
@@ -58,6 +60,7 @@ class Admission:
         self._reads = reads
         self._leases = leases
         self._declarations = declarations
+        self._sets = sets
         self._locks = locks
         self._readiness = readiness
         self._preferences = preferences
@@ -110,7 +113,7 @@ class Admission:
             and self._do_all_check_declarations()
         ):
             self._leases.prepare_undeclared(LEASE + message.name)
-        self._declarations.look_up(message.name, partial(self._admit, session, message))
+        self._sets.look_up(session, message.name, partial(self._admit, session, message), is_job=False)
 
     def _do_all_check_declarations(self) -> bool:
         """Return whether every member that is reachable checks ``Prepare.if_undeclared``."""

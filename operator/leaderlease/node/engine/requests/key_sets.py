@@ -1,8 +1,9 @@
-"""On a laptop's quorum, declares the set of keys of a scheduled job at the job's first call.
+"""On the quorum of a laptop or a test, declares a set of keys when it is first used.
 
 The node writes an ordinary declaration, so a part still needs a declared parent (P1), and P3 and P12 apply.
 
-- Only the call of a job does this. An acquire of ``namespace/name/0`` could mean a shard, and a set keeps its kind.
+- Under ``dev``, only the call of a job does this. An acquire of ``namespace/name/0`` could mean a shard, and a set
+  keeps its kind. The quorum of a test is thrown away, so there an acquire does it too.
 - Only an administrator's call does this, because that client could have declared the set itself.
 - A name that was ever declared, or granted as a single lease, keeps its meaning. So a withdrawal stops the jobs.
 
@@ -11,15 +12,15 @@ Also rejected: every node with ``--auto-declare`` does this. A misspelt set in p
 """
 
 import logging
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from leaderlease.conventions.sets import AutoSets
 from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
-from leaderlease.node.engine.grants.declarations import Declarations
+from leaderlease.node.engine.grants.declarations import Declarations, OnSpec
 from leaderlease.node.engine.requests.declaring import Declaring
 from leaderlease.parsing.names import split_part
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
@@ -32,36 +33,45 @@ logger = logging.getLogger("leaderlease.declarations")
 
 
 @dataclass(eq=False, repr=False)
-class JobSets:
-    """Declares the sets that jobs need, if ``is_enabled``."""
+class KeySets:
+    """Finds the declaration for a request, and first writes that of a set of keys if ``auto_sets`` allows it."""
 
     driver: Driver
     reads: Reads
     declarations: Declarations
     declaring: Declaring
-    is_enabled: bool
+    auto_sets: AutoSets
 
-    def is_missing(self, session: Session, name: str) -> bool:
-        """Return whether the name is a key whose set this node may declare for this client."""
+    def look_up(self, session: Session, name: str, on_spec: OnSpec, *, is_job: bool) -> None:
+        """Like ``Declarations.look_up``, for the call of a job or for an acquire."""
+        is_enabled = self.auto_sets is AutoSets.ALL or (is_job and self.auto_sets is AutoSets.OF_JOBS)
+        if is_enabled and session.principal.is_admin and self._lacks_set(name):
+            self._declare(session, name, on_spec)
+        else:
+            self.declarations.look_up(name, on_spec)
+
+    def _lacks_set(self, name: str) -> bool:
         parent, key = split_part(name)
-        is_allowed = self.is_enabled and session.principal.is_admin
-        return is_allowed and bool(key) and not self.declarations.generation(parent)
+        return bool(key) and not self.declarations.generation(parent)
 
-    def declare(self, session: Session, name: str, on_end: Callable[[str], None]) -> None:
-        """Declare the set of a key, unless its name is in use. ``on_end`` gets why to try again later, or else ""."""
+    def _declare(self, session: Session, name: str, on_spec: OnSpec) -> None:
+        """Declare the set of a key, unless its name is in use."""
         parent, _ = split_part(name)
 
         def on_read(reading: Reading) -> None:
             if reading.state is ReadState.UNAVAILABLE:
-                on_end(self.driver.quorum.missing(reading.answered))
+                on_spec(None, self.driver.quorum.missing(reading.answered))
             elif reading.value is not None:
-                on_end("")
+                self.declarations.look_up(name, on_spec)
             else:
                 self.declaring.declare(parent, KEYS, on_written, after=0, is_wanted=session.is_open)
 
         def on_written(_generation: int, code: str, text: str) -> None:
             if not code:
-                logger.info("declared %s as a set of keys, for the job %s", parent, name, extra=about(parent))
-            on_end("" if self.declarations.generation(parent) else text)
+                logger.info("declared %s as a set of keys, for %s", parent, name, extra=about(parent))
+            if text and self._lacks_set(name):
+                on_spec(None, text)
+            else:
+                self.declarations.look_up(name, on_spec)
 
         self.reads.read(LEASE + parent, on_read)

@@ -1,12 +1,13 @@
-"""At the nodes of ``dev``, the first call of a job declares its set of keys."""
+"""Under ``dev``, the first call of a job declares its set of keys. In the quorum of a test, an acquire does too."""
 
 from typing import Any
 
 import pytest
 
+from leaderlease.conventions.sets import AutoSets
 from leaderlease.errors import CauseCode
 from leaderlease.node.engine.requests.auth import ADMIN, Principal
-from leaderlease.node.engine.requests.job_sets import KEYS
+from leaderlease.node.engine.requests.key_sets import KEYS
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.periods import Recorded
 from support.core import ALICE
@@ -17,10 +18,10 @@ JOB = "shop/jobs/report"
 POD = Principal(False, "shop", "default", "web-0", "uid-0")
 
 
-def _dev() -> Cluster:
+def _dev(auto_sets: AutoSets = AutoSets.OF_JOBS) -> Cluster:
     cluster = Cluster()
     for node in cluster.nodes.values():
-        node.sessions.periods.sets.is_enabled = True
+        node.sessions.periods.sets.auto_sets = auto_sets
     return cluster
 
 
@@ -72,6 +73,17 @@ def test_read_of_a_record_and_acquire_of_a_part_declare_nothing() -> None:
     cluster[1].client().acquire(ALICE, name=f"{SET}/0")
     cluster.run(1_000)
     assert _declared(cluster) is None
+
+
+def test_first_acquires_at_the_nodes_of_a_test_declare_the_set_once_and_are_granted() -> None:
+    cluster = _dev(AutoSets.ALL)
+    clients = [cluster[node].client() for node in (1, 1, 2, 3)]
+    for key, client in enumerate(clients):
+        client.acquire(ALICE, name=f"{SET}/{key}")
+    cluster.run(1_000)
+    assert [type(client.inbox[0]) for client in clients] == [wire.Granted] * 4
+    assert _declared(cluster) == KEYS
+    assert cluster[2].engine.declarations.generation(SET) == 1
 
 
 def test_undeclared_single_lease_does_not_become_a_set() -> None:
