@@ -49,7 +49,7 @@ def test_documented_key_is_locked_by_command_sdk_and_sidecar_in_turn(tmp_path, m
     assert "report of term 1\n" in type_in(shown("locks.md", "declare"), tmp_path)
     with blocking.connect() as client:
         client.declare("shop/jobs", keys=True, duration="7s")
-        with running(tmp_path, sys.executable, "-c", block("locks.md", "python")) as program:
+        with running(tmp_path, sys.executable, "-c", block("locks.md", "python", "report-42")) as program:
             assert (program.exit_code(), program.output) == (0, "locked under term 2\n")
         assert client.declared()["shop/jobs"].duration_ms == 7_000
     answer = sidecar_answer(tmp_path, "locks.md", "--locks", "shop/jobs", having='"id"')

@@ -23,6 +23,9 @@ FIRST_RESULTS = {
     "LeaderLeaseQuorumLost": "runbooks/QuorumLost/",
     "QuorumLost": "runbooks/QuorumLost/",
     "--gate-writes": "write-gate/",
+    "semaphore": "locks/",
+    "service discovery": "concepts/",
+    "multi-cluster": "hosts/",
 }
 
 
