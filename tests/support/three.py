@@ -84,8 +84,8 @@ class Three:
 def running(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
     """Decorate an async test to run against a three-node quorum whose last node has been stopped.
 
-    The test runs on uvloop, as nodes do. The default asyncio loop leaks connections that arrive while a server is
-    closing.
+    The test runs on uvloop, as nodes in production do. If a connection arrives while a server is closing, asyncio's
+    loop leaves it to the garbage collector. That does not harm a node, but the ResourceWarning would fail the test.
     """
 
     async def run(three: Three, **fixtures: Any) -> None:

@@ -38,7 +38,7 @@ from leaderlease.http.messages import (
     error_response,
 )
 from leaderlease.http.overload import Overloads
-from leaderlease.net.listening import bind_address
+from leaderlease.net.listening import bind_address, set_backlog
 
 HEADER_BYTES_MAX: Final = 64 << 10
 """Maximum size of the request line and headers, with room for the cookies and tokens that browsers and proxies add."""
@@ -117,9 +117,7 @@ class Server:
         # In one iteration, asyncio accepts up to `backlog` connections, but only one request is handled. A burst
         # should wait in the kernel, where it takes no place from others.
         server = await loop.create_server(lambda: _Connection(self, loop), *bind_address(host, port), backlog=1)
-        for listener in server.sockets:
-            with listener.dup() as copy:
-                copy.listen(socket.SOMAXCONN)
+        set_backlog(server, socket.SOMAXCONN)
         self._servers.append(server)
         if self._sweeper is None:
             self._sweeper = loop.call_later(SWEEP_S, self._sweep)

@@ -1,10 +1,11 @@
-"""Chooses the addresses on which a server listens.
+"""Chooses the addresses on which a server listens, and the length of its queue.
 
 - An empty host and ``::`` mean all addresses of every family that the kernel has. In most dual-stack clusters, probes
   and Services use IPv4, and asyncio would open ``::`` for IPv6 alone.
 - ``0.0.0.0`` means IPv4 alone, because the firewall of such a machine may not cover IPv6.
 """
 
+import asyncio
 import socket
 
 from leaderlease.parsing.hosts import is_unspecified
@@ -23,3 +24,10 @@ def bind_address(host: str, port: int) -> tuple[str, int]:
         with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as probe:
             port = probe.getsockname()[1]
     return "", port
+
+
+def set_backlog(server: asyncio.Server, connections: int) -> None:
+    """Set how many connections may wait in the kernel, without changing how many the loop accepts at a time."""
+    for listener in server.sockets:
+        with listener.dup() as copy:
+            copy.listen(connections)

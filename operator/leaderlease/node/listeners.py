@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from leaderlease.background import hangup
-from leaderlease.net.listening import bind_address
+from leaderlease.net.listening import bind_address, set_backlog
 from leaderlease.net.reasons import cannot_listen
 from leaderlease.net.tls_reload import PERIOD_S, Reloader
 from leaderlease.node.addresses import own_names
@@ -133,14 +133,19 @@ async def _listen(
     # The hello has its own timeout. By default, a TLS handshake could hang for 60 s, and a shutdown for 30 s.
     limit_s = HELLO_TIMEOUT_S if tls is not None else None
     try:
-        return await asyncio.get_running_loop().create_server(
+        server = await asyncio.get_running_loop().create_server(
             accept,
             *bind_address(host, port),
             start_serving=is_serving,
             ssl=tls,
             ssl_handshake_timeout=limit_s,
             ssl_shutdown_timeout=limit_s,
-            backlog=LISTEN_BACKLOG,
+            # In one iteration, asyncio tries `backlog` accepts, so a burst would overrun the limit of connections.
+            # Without free descriptors, it also logs a traceback for each.
+            backlog=1,
         )
+        if is_serving:
+            set_backlog(server, LISTEN_BACKLOG)
     except OSError as error:
         raise cannot_listen(flag, address, error) from error
+    return server

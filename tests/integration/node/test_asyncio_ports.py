@@ -48,8 +48,11 @@ async def test_timer_is_scheduled_for_full_delay() -> None:
     timer.cancel()
 
 
+@pytest.mark.parametrize("loop_factory", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
 @pytest.mark.parametrize("is_task", [False, True], ids=["a timer", "a task"])
-def test_pending_replies_are_read_before_overdue_timeout_fires(is_task: bool) -> None:
+def test_pending_replies_are_read_before_overdue_timeout_fires(
+    is_task: bool, loop_factory: Callable[[], asyncio.AbstractEventLoop]
+) -> None:
     """A node that was busy with thousands of leases must not mistake its own delay for an unresponsive peer (S6)."""
 
     async def wait() -> list[str]:
@@ -82,5 +85,5 @@ def test_pending_replies_are_read_before_overdue_timeout_fires(is_task: bool) ->
                 await ended
         return heard
 
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+    with asyncio.Runner(loop_factory=loop_factory) as runner:
         assert runner.run(wait()) == ["answer", "time is up"]

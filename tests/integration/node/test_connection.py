@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import ssl
 
 import pytest
+import trustme
 
 from leaderlease.node import connection as node_connection
 from leaderlease.node.connection import Connection
@@ -69,6 +71,25 @@ async def test_connection_discards_queued_messages_when_node_loses_ownership_of_
         listening.close()
         reader.connection.drop("the test has ended")
         await until_async(lambda: reader.connection._transport is speaker._transport is None)
+
+
+async def test_tls_connection_can_be_used_and_dropped_after_it_was_closed_twice() -> None:
+    """A second ``close`` detaches asyncio's TLS transport from its connection."""
+    authority = trustme.CA()
+    serving, dialling = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), ssl.create_default_context()
+    authority.issue_cert("127.0.0.1").configure_cert(serving)
+    authority.configure_trust(dialling)
+    loop = asyncio.get_running_loop()
+    owner, other = Caller(PEER), Caller(PEER)
+    with contextlib.closing(await loop.create_server(lambda: owner.connection, "127.0.0.1", 0, ssl=serving)) as server:
+        await loop.create_connection(lambda: other.connection, *server.sockets[0].getsockname(), ssl=dialling)
+        await until_async(lambda: owner.connection.is_open)
+        owner.connection.close("dialled again")
+        owner.connection.close("this node is shutting down")
+        owner.connection.push(Ping(0, 0))
+        owner.connection.write_now()
+        owner.connection.drop("the test has ended")
+        await until_async(lambda: other.connection._transport is owner.connection._transport is None)
 
 
 def test_data_after_a_damaged_length_is_no_lasting_sign_of_life(monkeypatch: pytest.MonkeyPatch) -> None:
