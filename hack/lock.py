@@ -36,7 +36,7 @@ def inputs() -> dict[str, str]:
     added = {name: [line for line in lines if not line.startswith("leaderlease[")] for name, lines in extras.items()}
     lines = {
         "build": [*settings["build-system"]["requires"], *groups["editable"]],
-        "agent": settings["project"]["dependencies"],
+        "agent": [*settings["project"]["dependencies"], *added["node"]],
         "operator": [*_extend("agent"), *added["operator"]],
         "test": [*_extend("build"), *_extend("operator"), *added["test"]],
         "dev": [*_extend("test"), *added["dev"]],

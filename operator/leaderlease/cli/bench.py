@@ -17,6 +17,7 @@ import msgspec
 
 from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.errors import ConfigError
+from leaderlease.event_loop import choose_loop
 from leaderlease.load import scenarios as basic
 from leaderlease.load.members import MEMBER_SCENARIOS
 from leaderlease.load.scenarios import QUICK, Bench, Sizes, fsync_ms
@@ -230,6 +231,7 @@ def machine() -> dict[str, Any]:
         "system": f"{platform.system()} {platform.release()}",
         "python": platform.python_version(),
         "python_is_optimized": "--enable-optimizations" in (sysconfig.get_config_var("CONFIG_ARGS") or ""),
+        "event_loop": choose_loop().name,
         "load_average": os.getloadavg(),
     }
 
@@ -269,7 +271,8 @@ def _print_table(report: Mapping[str, Any]) -> None:
     disk = report.get("fsync_ms")
     fsync = f"; fdatasync of 4 KiB: p50 {disk['p50']:.2f} ms, p99 {disk['p99']:.2f} ms" if disk else ""
     console.print(
-        f"\n{report['runs']} runs on {host['cores']} cores ({host['cpu']}), Python {host['python']}{fsync}.",
+        f"\n{report['runs']} runs on {host['cores']} cores ({host['cpu']}), "
+        f"Python {host['python']} with {host['event_loop']}{fsync}.",
         highlight=False,
     )
     if report["is_quick"]:

@@ -10,12 +10,14 @@ import itertools
 import json
 import sys
 import time
+from asyncio import sslproto
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 import leaderlease
 from leaderlease.client.lease import Lease
 from leaderlease.errors import LeaderLeaseError
+from leaderlease.event_loop import choose_loop
 from leaderlease.load import raw_load as load_raw
 from leaderlease.load import session_load
 
@@ -26,6 +28,8 @@ The leases are released together, left idle for a moment, and then acquired one 
 """
 PREPARED_PAUSE_S: Final = 0.08
 """The delay between batches. It must exceed the 25 ms after which a node before 0.10.0 runs Paxos phase 1."""
+TLS_READ_BYTES: Final = 16 << 10
+"""The buffer of each TLS connection on asyncio's loop. It is resident, so the default takes 2.5 GiB for 10,000."""
 
 
 async def acquire(endpoints: Sequence[str], prefix: str, count: int) -> dict[str, Any]:
@@ -193,11 +197,10 @@ async def _run(kind: str, arguments: dict[str, Any]) -> dict[str, Any] | None:
 
 def main() -> None:
     """Run the workload named on the command line and print its result as JSON."""
-    import uvloop
-
+    sslproto.SSLProtocol.max_size = TLS_READ_BYTES
     kind = sys.argv[1]
     arguments = json.loads(sys.argv[2])
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+    with asyncio.Runner(loop_factory=choose_loop().factory) as runner:
         result = runner.run(_run(kind, arguments))
     print(json.dumps(result), flush=True)
 
