@@ -81,6 +81,8 @@ def is_shutting_down() -> bool:
         from concurrent.futures import ThreadPoolExecutor  # During a shutdown, even its first import fails.
 
         with ThreadPoolExecutor(1) as pool:
+            # Start no thread: if gevent has patched only the queues, it would fail, and its end could hang a fork.
+            pool._adjust_thread_count = lambda: None  # type: ignore[method-assign]
             pool.submit(int)
     except RuntimeError:
         return True
