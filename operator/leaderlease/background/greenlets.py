@@ -2,7 +2,8 @@
 
 A patched thread is a greenlet of the native thread that starts it. All greenlets of a native thread see its running
 event loop as their own, and a busy one stops that loop. So the loop gets a native thread to itself, and the threads
-that it starts become greenlets of the application. Without gevent, these functions do what the standard library does.
+that it starts become greenlets of the application. For eventlet, see ``green_loop``. Without either, these
+functions do what the standard library does.
 
 - The loop's thread never waits in a hub of gevent. Python ends a daemon thread at exit, which crashes the process if
   that thread has switched to another greenlet. That rules out gevent's selector, resolver and thread pool.
@@ -11,26 +12,61 @@ that it starts become greenlets of the application. Without gevent, these functi
 
 import _thread
 import asyncio
+import os
 import selectors
 import sys
 import threading
+import time
 from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
+from leaderlease.background.green_loop import is_green, run_green
+from leaderlease.background.thread_ends import ThreadEnds
+
 if TYPE_CHECKING:
     from gevent.hub import Hub
 
 _homes: Final["WeakKeyDictionary[Hub, Hub]"] = WeakKeyDictionary()
-"""For the hub of each thread of ``run_natively``, the hub of its caller."""
+"""For the hub of each thread of ``run_apart``, the hub of its caller."""
 
 
-def run_natively(work: Callable[[], None]) -> None:
-    """Run ``work`` in a native thread that has no other greenlets. Call this in a thread that exists only for that."""
-    if not _is_patched("threading"):
+def _pause_natively(seconds: float) -> None:
+    with (lock := native_lock()):
+        lock.acquire(timeout=seconds)
+
+
+_ends: Final = ThreadEnds(_pause_natively)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_ends.before_fork, after_in_parent=_ends.after_fork, after_in_child=_ends.reset)
+
+
+def run_apart(work: Callable[[], None]) -> None:
+    """Run ``work`` where no other greenlet sees its event loop. Call this in a thread that exists only for that."""
+    if _is_patched("threading"):
+        _run_natively(work)
+    elif is_green():
+        run_green(work)
+    else:
+        _run_to_end(work)
+
+
+def wait_for_ending_threads() -> None:
+    """Wait until the native threads that have done their work are gone, because uWSGI forks without Python's hooks."""
+    _ends.wait(time.sleep)
+
+
+def _run_to_end(work: Callable[[], None]) -> None:
+    """Run all the work of a native thread, and keep its end apart from any fork."""
+    try:
         work()
-        return
+    finally:
+        if "greenlet" in sys.modules:
+            _ends.begin()
+
+
+def _run_natively(work: Callable[[], None]) -> None:
     from gevent import get_hub, monkey
     from gevent.event import Event
 
@@ -40,9 +76,10 @@ def run_natively(work: Callable[[], None]) -> None:
             work()
             get_hub().destroy(destroy_loop=True)
         finally:
+            _ends.begin()
             signal.send()
 
-    home = get_hub()
+    home, process = get_hub(), os.getpid()
     ended = Event()
     # This watcher also keeps the hub from raising LoopExit while all greenlets wait for the native thread.
     signal = home.loop.async_()
@@ -50,10 +87,14 @@ def run_natively(work: Callable[[], None]) -> None:
         signal.start(ended.set)
         monkey.get_original("_thread", "start_new_thread")(run, ())
         ended.wait()
+        while os.getpid() != process:
+            # This greenlet has survived a fork. ``threading`` has forgotten it, and would fail at its end.
+            ended.clear()
+            ended.wait()
 
 
 def is_apart() -> bool:
-    """Return whether ``run_natively`` has started the current thread, which therefore must not wait for a greenlet."""
+    """Return whether ``run_apart`` has started the current native thread, which must not wait for a greenlet."""
     if not _is_patched("threading"):
         return False
     from gevent import get_hub
@@ -63,6 +104,9 @@ def is_apart() -> bool:
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
     """Return an event loop for the current thread, which must run nothing else."""
+    if is_green():
+        # With eventlet's asyncio hub, the default selector of asyncio would block all green threads.
+        return asyncio.SelectorEventLoop(selectors.DefaultSelector())
     if not _is_patched("select") or not hasattr(selectors, "PollSelector"):
         return asyncio.new_event_loop()
     from gevent import get_hub, monkey
@@ -78,13 +122,20 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
 
 def start_thread(thread: threading.Thread) -> None:
     """Start a thread. Under gevent, make it a greenlet of the application, and return without switching to it."""
-    if not _is_patched("threading"):
-        thread.start()
-        return
-    from gevent import get_hub, spawn_raw
+    if _is_patched("threading"):
+        from gevent import get_hub, spawn_raw
 
-    hub = get_hub()
-    _homes.get(hub, hub).loop.run_callback_threadsafe(spawn_raw, thread.start)
+        hub = get_hub()
+        _homes.get(hub, hub).loop.run_callback_threadsafe(spawn_raw, thread.start)
+        return
+    if "greenlet" in sys.modules and not is_green():
+        # The thread is native, but uses greenlets if only the sockets or the clock are patched.
+        def run() -> None:
+            del thread.run  # It refers to the thread, which would keep its arguments until a garbage collection.
+            _run_to_end(thread.run)
+
+        thread.run = run  # type: ignore[method-assign]
+    thread.start()
 
 
 def shared_lock() -> threading.RLock:

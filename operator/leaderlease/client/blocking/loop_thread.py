@@ -6,7 +6,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from leaderlease.background.greenlets import new_event_loop, run_natively
+from leaderlease.background.greenlets import new_event_loop, run_apart, wait_for_ending_threads
 from leaderlease.background.relay import log_later
 from leaderlease.background.threads import OwnThread, call_on_loop
 
@@ -48,13 +48,14 @@ class LoopThread:
         self.join(STOP_TIMEOUT_S)
 
     def join(self, timeout_s: float) -> None:
-        """Wait until the loop is closed."""
+        """Wait until the loop is closed, and its thread is gone."""
         with suppress(RuntimeError):  # the thread has not started
             self._thread.join(timeout_s)
+        wait_for_ending_threads()
 
     def _run(self) -> None:
         try:
-            run_natively(self._serve)
+            run_apart(self._serve)
         except RuntimeError as error:  # The pod has no process IDs left.
             if self._loop is not None:
                 raise
@@ -70,7 +71,6 @@ class LoopThread:
             return
         finally:
             self._created.release()
-        asyncio.set_event_loop(loop)
         loop.set_exception_handler(lambda _, context: log_later(partial(loop.default_exception_handler, context)))
         try:
             if self._is_stopping:
@@ -82,5 +82,4 @@ class LoopThread:
                 loop.run_until_complete(asyncio.wait(left))
             loop.run_until_complete(loop.shutdown_asyncgens())
         finally:
-            asyncio.set_event_loop(None)
             loop.close()

@@ -3,6 +3,7 @@
 import sys
 import uuid
 from collections.abc import Callable, Iterator
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from leaderlease import blocking
 from leaderlease.load.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from support.program import Program
+from support.tables import first_in_ci
 from support.waiting import until
 
 PATCHES = {
@@ -113,6 +115,86 @@ def descriptors_after_use():
 
 assert descriptors_after_use() == descriptors_after_use()
 """
+SLOW_ENDS = """
+import asyncio, contextlib, ctypes, warnings
+
+warnings.filterwarnings("ignore", ".*multi-threaded")
+
+libc, key, slow = ctypes.CDLL(None), ctypes.c_uint(), {}
+assert libc.pthread_key_create(ctypes.byref(key), libc.usleep) == 0
+
+def end_slowly():
+    # The thread stays for 0.3 s after Python is done with it, which is when greenlet holds its mutex.
+    assert libc.pthread_setspecific(key, ctypes.c_void_p(300_000)) == 0
+    slow[threading.get_native_id()] = monkey.get_original("_thread", "get_ident")()
+
+def close(loop, close=asyncio.SelectorEventLoop.close):
+    if threading.get_native_id() != os.getpid():
+        end_slowly()
+    close(loop)
+
+def assert_gone():
+    assert slow and not [thread for thread in slow if os.path.exists(f"/proc/self/task/{thread}")]
+
+def fork_during_the_end():
+    while not slow or set(slow.values()) & set(sys._current_frames()):
+        time.sleep(0.001)
+    if (child := os.fork()) == 0:
+        sys.exit()
+    assert_gone()
+    assert os.waitpid(child, 0)[1] == 0
+"""
+SLOW_LOOPS = SLOW_ENDS + "asyncio.SelectorEventLoop.close = close\n"
+CLOSES = {
+    "with": """
+with blocking.connect(endpoint, wait=30):
+    pass
+""",
+    "failed connect": """
+with contextlib.suppress(ZeroDivisionError):
+    client = blocking.connect(endpoint)
+    client._inner.__aenter__ = lambda: 1 / 0
+    client.__enter__()
+""",
+    "Elector": """
+from leaderlease import Elector
+elector = Elector(name, endpoints=endpoint)
+elector.start()
+elector.close()
+""",
+    "once_per": """
+from leaderlease import once_per
+assert once_per("1h", name, endpoints=endpoint)(lambda: 1)() == 1
+""",
+}
+UNAWAITED_ENDS = {
+    "async once_per": """
+from leaderlease import once_per
+
+@once_per("1h", name, endpoints=endpoint)
+async def job():
+    return 1
+
+assert asyncio.run(job()) == 1
+""",
+    "close in another greenlet": """
+gevent.spawn(blocking.connect(endpoint, wait=30).__enter__().close)
+""",
+}
+UNNOTICED_END = """
+client = blocking.connect(endpoint, wait=30).__enter__()
+client._call(client._inner.close())
+client._loop.call_soon_threadsafe(client._loop.stop)
+while len(os.listdir("/proc/self/task")) > 1:
+    monkey.get_original("time", "sleep")(0.001)  # The hub must not run before the fork.
+if (child := os.fork()) == 0:
+    gevent.idle()
+    sys.exit()
+assert os.waitpid(child, 0)[1] == 0
+"""
+TOKEN_THREAD = """
+client = blocking.connect(endpoint, token=end_slowly, wait=30).__enter__()
+"""
 
 TLS = """
 with blocking.connect(endpoint, tls=(None, None, name), wait=30) as client:
@@ -166,6 +248,32 @@ def test_busy_greenlet_stops_neither_renewals_nor_events(start: Start, nodes: Lo
 )
 def test_process_ends_cleanly(start: Start, source: str) -> None:
     program, _ = start(source)
+    assert (program.exit_code(), program.output) == (0, "")
+
+
+@pytest.mark.parametrize(("how", "patch"), first_in_ci(product(CLOSES, PATCHES)))
+def test_native_thread_is_gone_when_its_client_has_closed(start: Start, how: str, patch: str) -> None:
+    """A fork of uWSGI runs no hook that could wait for the thread."""
+    program, _ = start(SLOW_LOOPS + CLOSES[how] + "assert_gone()", patch)
+    assert (program.exit_code(), program.output) == (0, "")
+
+
+@pytest.mark.parametrize(("how", "patch"), first_in_ci(product(UNAWAITED_ENDS, PATCHES)))
+def test_fork_waits_for_a_native_thread_that_is_ending(start: Start, how: str, patch: str) -> None:
+    program, _ = start(SLOW_LOOPS + UNAWAITED_ENDS[how] + "fork_during_the_end()", patch)
+    assert (program.exit_code(), program.output) == (0, "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("patch", ["first", "after the import"])
+def test_child_ignores_the_end_of_a_thread_of_its_parent(start: Start, patch: str) -> None:
+    program, _ = start(UNNOTICED_END, patch)
+    assert (program.exit_code(), program.output) == (0, "")
+
+
+@pytest.mark.slow
+def test_fork_waits_for_a_helper_thread_if_threads_are_not_patched(start: Start) -> None:
+    program, _ = start(SLOW_ENDS + TOKEN_THREAD + "fork_during_the_end()", "without threads")
     assert (program.exit_code(), program.output) == (0, "")
 
 
