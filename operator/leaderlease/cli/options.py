@@ -10,10 +10,10 @@ from typing import Any
 
 import click
 
-from leaderlease.client.transport import pod_directory
+from leaderlease.client.transport import pod_directory, variables
 from leaderlease.client.transport.endpoints import ENDPOINTS_DEFAULT, ENDPOINTS_VARIABLE
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_token, shown_path
+from leaderlease.parsing.files import shown_path
 
 Tls = tuple[str | None, str | None, str]
 """The paths to the certificate, private key and CA certificate files."""
@@ -39,28 +39,28 @@ def _options() -> list[Callable[[Any], Any]]:
         click.option(
             "--tls-ca",
             type=path,
-            envvar="LEADERLEASE_TLS_CA",
+            envvar=variables.TLS_CA,
             show_envvar=True,
             help="PEM file: CA of the nodes' certificates. Enables TLS.",
         ),
         click.option(
             "--tls-cert",
             type=path,
-            envvar="LEADERLEASE_TLS_CERT",
+            envvar=variables.TLS_CERT,
             show_envvar=True,
             help="PEM file: client certificate for the nodes.",
         ),
         click.option(
             "--tls-key",
             type=path,
-            envvar="LEADERLEASE_TLS_KEY",
+            envvar=variables.TLS_KEY,
             show_envvar=True,
             help="PEM file: private key of the certificate.",
         ),
         click.option(
             "--token-file",
             type=path,
-            envvar="LEADERLEASE_TOKEN_FILE",
+            envvar=variables.TOKEN_FILE,
             show_envvar=True,
             help="File with a bearer token for nodes that require one; read for each connection.",
         ),
@@ -77,7 +77,7 @@ def credentials_of(
     """
     if token_file is None and cert is None:  # a certificate is an identity of its own
         token_file = pod_directory.find(pod_directory.TOKEN)
-    return tls_paths(cert, key, ca or pod_directory.find(pod_directory.CA)), token_of(token_file)
+    return tls_paths(cert, key, ca or pod_directory.find(pod_directory.CA)), variables.token_of(token_file)
 
 
 def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | None:
@@ -93,26 +93,3 @@ def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | Non
     if key is not None and cert is None:
         raise ConfigError(f"--tls-key {shown_path(key, '--tls-key')} requires --tls-cert")
     return (str(cert) if cert is not None else None, str(key) if key is not None else None, str(ca))
-
-
-def token_of(path: Path | None) -> str | Callable[[], str]:
-    """Return a function that rereads the token file for each connection, or an empty string if ``path`` is None.
-
-    Raises:
-        ConfigError: The file does not contain a token.
-    """
-    if path is None:
-        return ""
-    try:
-        token = read_token(path)
-    except OSError as error:
-        raise ConfigError(f"--token-file {shown_path(path, '--token-file')} {error.strerror}") from error
-    if not token or not token.isascii():
-        raise ConfigError(f"--token-file {path} must contain a token")
-
-    def read_again() -> str:
-        nonlocal token
-        token = read_token(path, waits=False) or token
-        return token
-
-    return read_again

@@ -5,6 +5,7 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
+from leaderlease.client.transport import variables
 from leaderlease.client.transport.failover import Contact
 from leaderlease.errors import CauseCode, RemoteProtocolError
 from leaderlease.net.dns import Names
@@ -83,7 +84,7 @@ class Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Close the connection after flushing pending writes."""
-        if self._transport is not None:
+        if self._transport is not None and not self._transport.is_closing():
             self._transport.close()
 
     def drop(self, reason: str) -> None:
@@ -123,6 +124,8 @@ class Connection(asyncio.Protocol):
         reason = reason_of(exc) if exc is not None else CLOSED
         if reason == CLOSED and not self._has_heard:
             hint = "may require a client certificate, or not accept this one" if self.has_tls else "may require TLS"
+            if not self.has_tls and variables.path_in(variables.TLS_CA):
+                hint += f"; the SDK ignores {variables.TLS_CA} if it gets endpoints, tls or token, or a pod's token"
             reason = f"{CLOSED} before its hello: it {hint}"
         if self._transport is not None:
             self._reason = self._reason or reason
@@ -138,7 +141,7 @@ class Connection(asyncio.Protocol):
             options = self._options(tls())
             connected = await names.connect(*self.contact.route.endpoint, limit_s)
             self._owner.reached(self)
-            await asyncio.get_running_loop().create_connection(lambda: self, sock=connected, **options)
+            await self._attach(connected, options)
         except TimeoutError as error:
             self.cause = CauseCode.UNREACHABLE
             self._reason = self._reason or str(error) or f"could not connect within {limit_s * 1000:.0f} ms"
@@ -148,6 +151,16 @@ class Connection(asyncio.Protocol):
                 self.cause = CauseCode.DNS_FAILURE
             elif getattr(error, "verify_message", ""):
                 self.cause = CauseCode.UNTRUSTED_CA
+
+    async def _attach(self, connected: socket.socket, options: dict[str, Any]) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            await loop.create_connection(lambda: self, sock=connected, **options)
+        except asyncio.CancelledError:
+            if any(kind.__module__ == "uvloop" for kind in type(loop).__mro__):
+                # uvloop closes the descriptor. Before 0.23, the socket would close it again, when it may be in use.
+                connected.detach()
+            raise
 
     def _options(self, tls: "ssl.SSLContext | None") -> dict[str, Any]:
         self.has_tls = tls is not None

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from leaderlease.background.blocking_call import STUCK_S, BlockingCall
 from leaderlease.client import arguments
-from leaderlease.client.transport import pod_directory
+from leaderlease.client.transport import pod_directory, variables
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.files import read_token
 from leaderlease.parsing.values import refuse_secret
@@ -142,18 +142,34 @@ class Credentials:
         self.open()
 
 
-def pod_credentials() -> Credentials:
-    """Return the CA and the token in the pod's directory, as far as it has them.
+def default_credentials() -> Credentials:
+    """Return the CA and the token in the pod's directory, or if it has neither, those that the variables name.
+
+    Unlike in a command, the variables do not replace a pod's files: a pod may have set them for its commands alone.
 
     Raises:
-        ConfigError: The directory or its CA is unusable.
+        ConfigError: The directory, a variable or a file is unusable.
     """
     ca = pod_directory.find(pod_directory.CA)
     token = pod_directory.find(pod_directory.TOKEN)
+    if ca is None and token is None:
+        return _from_variables()
     return Credentials(
         tls=(None, None, ca) if ca is not None else None,
         token=partial(read_token, token, waits=False) if token is not None else None,
     )
+
+
+def _from_variables() -> Credentials:
+    paths = {name: variables.path_in(name) for name in variables.TLS}
+    given = [name for name, path in paths.items() if path is not None]
+    token = variables.token_of(variables.path_in(variables.TOKEN_FILE), variables.TOKEN_FILE)
+    if given not in ([], [variables.TLS_CA], list(paths)):
+        raise ConfigError(f"{given[0]} requires {' and '.join(name for name in paths if name not in given)}")
+    try:
+        return Credentials(tuple(paths.values()) if given else None, token)
+    except ConfigError as error:
+        raise ConfigError(f"{', '.join(given)}: {error}") from None
 
 
 def _interpret(tls: object) -> "tuple[ssl.SSLContext | None, ClientTls | None]":

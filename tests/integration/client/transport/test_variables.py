@@ -1,0 +1,99 @@
+"""The SDK takes its credentials from the variables that the commands read, unless it has others."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trustme
+
+import leaderlease
+from leaderlease import blocking
+from leaderlease.client.transport.variables import TLS, TLS_CA, TOKEN_FILE
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.wire import session as wire
+from support.certificates import issue_files
+from support.fakenode import FakeQuorum
+from support.waiting import PATIENCE_S
+
+
+@pytest.fixture
+def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path, Path]:
+    made = issue_files(trustme.CA(), tmp_path / "tls")
+    for name, path in zip(TLS, made, strict=True):
+        monkeypatch.setenv(name, str(path))
+    return made
+
+
+@pytest.fixture
+def secured(files: tuple[Path, Path, Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    cert, key, ca = files
+    options = (f"--tls-cert={cert}", f"--tls-key={key}", f"--tls-ca={ca}", "--tls-client-auth")
+    with LocalQuorum(tmp_path / "quorum", 1, options=options) as nodes:
+        monkeypatch.setenv("LEADERLEASE_ENDPOINTS", nodes.endpoints[0])
+        yield nodes.endpoints[0]
+
+
+def test_client_elector_and_job_connect_with_the_variables_alone(secured: str) -> None:
+    with blocking.connect(wait=PATIENCE_S) as client:
+        assert client.try_acquire("shop/billing", "alice")
+    assert leaderlease.once_per("1m", "shop/job-with-tls")(lambda: "done")() == "done"
+    elector = leaderlease.Elector("shop/prices")
+    elector.start()
+    try:
+        assert elector.only(lambda: "done")() == "done"
+    finally:
+        elector.close()
+
+
+def test_client_with_its_own_endpoints_is_told_that_it_has_ignored_the_variables(secured: str) -> None:
+    with pytest.raises(leaderlease.ConnectionFailed, match=TLS_CA), blocking.connect(secured):
+        pass
+
+
+async def test_token_file_is_read_when_the_client_connects(
+    quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("LEADERLEASE_ENDPOINTS", (await quorum.node()).endpoint)
+    monkeypatch.setenv(TOKEN_FILE, str(path := tmp_path / "token"))
+    monkeypatch.setenv(TLS_CA, "")  # As for the commands, an empty variable is not set.
+    path.write_text("first")
+    client = leaderlease.connect()
+    path.write_text("second\n")
+    async with client:
+        assert (await quorum.received(wire.Hello)).token == "second"
+
+
+@pytest.mark.parametrize("given", [{"endpoints": "127.0.0.1:1"}, {"tls": True}, {"token": "own"}, {"token": None}])
+@pytest.mark.parametrize("variable", [TLS_CA, TOKEN_FILE])
+def test_any_of_three_arguments_leaves_the_variables_unread(
+    variable: str, given: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(variable, "/absent/file")
+    leaderlease.connect(**given)
+    with pytest.raises(leaderlease.ConfigError, match=f"{variable}.*/absent/file"):
+        leaderlease.connect()
+
+
+@pytest.mark.parametrize(("own", "has_tls"), [("token", False), ("endpoints", True)])
+def test_variables_count_in_a_pod_only_if_it_has_no_credentials(
+    files: object, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, own: str, has_tls: bool
+) -> None:
+    (tmp_path / own).write_text("text")
+    monkeypatch.setenv("LEADERLEASE_POD_DIR", str(tmp_path))
+    assert (leaderlease.connect()._credentials.tls is not None) == has_tls
+
+
+@pytest.mark.parametrize("missing", TLS)
+def test_missing_variable_is_named(files: object, monkeypatch: pytest.MonkeyPatch, missing: str) -> None:
+    monkeypatch.delenv(missing)
+    with pytest.raises(leaderlease.ConfigError, match=f"requires {missing}"):
+        leaderlease.connect()
+
+
+@pytest.mark.parametrize("variable", [TLS_CA, TOKEN_FILE])
+def test_secret_in_place_of_a_path_is_not_shown(variable: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(variable, "S3cr3t")
+    with pytest.raises(leaderlease.ConfigError, match=variable) as caught:
+        leaderlease.connect()
+    assert "S3cr3t" not in str(caught.value)
