@@ -11,7 +11,6 @@ import leaderlease
 from compat import sdk
 from compat.promises import PROMISES
 from leaderlease import blocking
-from leaderlease.client.blocking.client import ClientOptions
 
 MODULES = {"leaderlease": leaderlease, "leaderlease.blocking": blocking}
 
@@ -46,7 +45,8 @@ def test_package_exposes_its_version() -> None:
 
 
 def test_blocking_client_takes_the_arguments_of_the_async_client() -> None:
-    assert {"endpoints", *ClientOptions.__annotations__} == set(inspect.signature(leaderlease.Client).parameters)
+    taken = {"endpoints", "name", *leaderlease.ConnectOptions.__annotations__}
+    assert taken == set(inspect.signature(leaderlease.Client).parameters)
 
 
 @pytest.mark.parametrize("module", MODULES.values(), ids=list(MODULES))

@@ -3,8 +3,13 @@
 import inspect
 import re
 import runpy
+import subprocess
+import sys
 import typing
 from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
 
 import leaderlease
 from compat.promises import PROMISES
@@ -50,16 +55,31 @@ def test_page_is_up_to_date() -> None:
 
 def test_page_lists_the_names_of_both_modules() -> None:
     assert exported(leaderlease).keys() == exported(blocking).keys()
-    assert exported(leaderlease).keys() - listed() == set()
+    assert leaderlease._MODULES.keys() - listed() == set()
+    assert set(re.findall(r"(?m)^### (\w+)$", PAGE)) - leaderlease._MODULES.keys() == set()
 
 
-def test_page_lists_every_type_that_public_calls_take_or_return() -> None:
-    found = [*exported(leaderlease).values(), *exported(blocking).values()]
+@pytest.mark.parametrize("module", [leaderlease, blocking], ids=["async", "blocking"])
+def test_module_exports_every_type_that_its_calls_take_or_return(module: object) -> None:
+    found = list(exported(module).values())
     for value in found:
         found += [hint for hint in hints(value) if hint not in found]
-    own = {value.__name__ for value in found if inspect.isclass(value) and value.__module__.startswith("leaderlease")}
-    assert "MemberInfo" in own  # four steps away from Client
-    assert own - listed() == set()
+    own = {value for value in found if inspect.isclass(value) and value.__module__.startswith("leaderlease")}
+    assert own - set(exported(module).values()) <= {blocking.Lease}  # of an Elector, which both modules have
+
+
+def test_type_checker_knows_every_name_and_refuses_a_misspelt_one(tmp_path: Path) -> None:
+    names = sorted(leaderlease._MODULES)
+    lines = [
+        "from leaderlease import LeaseLots",
+        f"from leaderlease import {', '.join(names)}",
+        f"from leaderlease.blocking import {', '.join(f'{name} as Blocking{name}' for name in names)}",
+        "import leaderlease",
+        "leaderlease.once_each()",
+    ]
+    command = [sys.executable, "-m", "mypy", "--config-file=", "--strict", "-c", "\n".join(lines)]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert re.findall(r"(?m)^<string>:(\d+): error", done.stdout) == ["1", "5"], done.stdout
 
 
 def test_page_lists_every_name_that_a_release_has_promised() -> None:

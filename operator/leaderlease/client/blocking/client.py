@@ -53,17 +53,13 @@ class ConnectOptions(TypedDict, total=False):
     since: float
 
 
-class ClientOptions(ConnectOptions, total=False):
-    """The keyword arguments of :class:`leaderlease.Client`, which defines their defaults."""
-
-    name: str | None
-
-
 class Client(mixing.OfBlockingClient):
     """A thread-safe, blocking version of :class:`leaderlease.Client`. See :func:`connect`."""
 
-    def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
-        self._inner = sdk.Client(endpoints, **options)
+    def __init__(
+        self, endpoints: str | Sequence[str] | None = None, *, name: str | None = "", **options: Unpack[ConnectOptions]
+    ) -> None:
+        self._inner = sdk.Client(endpoints, name=name, **options)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: LoopThread | None = None
         self._process = os.getpid()
