@@ -24,12 +24,12 @@ This page lists every public name of the Python package. The [SDK guide](sdk.md)
 
 ## What is public
 
-Import only from `leaderlease` and `leaderlease.blocking`. Both modules have these names:
+`leaderlease` and `leaderlease.blocking` both have these names:
 
 {names}.
 
-`leaderlease.__version__` is the version of the package. The other types on this page describe results and arguments. \
-Their attributes and methods are public, but the modules that define them are not.
+`leaderlease.__version__` is the version of the package, and `leaderlease.testing` has \
+[a quorum for tests](#testingquorum).
 
 Later releases [keep all of this working](upgrade.md#compatibility). **Everything else is internal**, and can change \
 in any release: every other module, such as `leaderlease.client`, and every name that begins with one underscore.
@@ -52,9 +52,9 @@ SECTION: Final = griffe.DocstringSectionKind
 
 
 def exports(module: griffe.Module) -> dict[str, griffe.Object]:
-    """Return the classes and functions that a module imports for its users."""
+    """Return the classes, functions and types that a module imports for its users."""
     found = {name: member.final_target for name, member in module.members.items() if member.is_alias}
-    return {name: target for name, target in found.items() if target.is_class or target.is_function}
+    return {name: target for name, target in found.items() if not target.is_module and not name.startswith("_")}
 
 
 def members(owner: griffe.Object) -> dict[str, griffe.Object]:
@@ -239,7 +239,8 @@ def render() -> str:
     package = griffe.load("leaderlease", search_paths=[ROOT / "operator"])
     public = exports(package)
     names = with_types(package, public)
-    page = Page(names)
+    for_tests = {"testing.Quorum": package["testing.Quorum"]}
+    page = Page(names | for_tests)
     others = [item for name, item in sorted(names.items()) if name not in CHAPTERS]
     errors = sorted(filter(is_error, others), key=lambda item: item.name != "LeaderLeaseError")
     arguments = [item for item in others if item.is_attribute or item.name.endswith("Options")]
@@ -251,6 +252,8 @@ def render() -> str:
     blocks.append(BLOCKING.strip())
     for title, item in differences(names, exports(package["blocking"])).items():
         blocks += page.entry(item, title, 3)
+    for title, item in for_tests.items():
+        blocks += page.entry(item, title, 2)
     for heading, items in {"Results": results, "Errors": errors, "Types of arguments": arguments}.items():
         blocks.append(f"## {heading}")
         blocks += (block for item in items for block in page.entry(item, item.name, 3))

@@ -1,8 +1,5 @@
 """Tests the leader code of cashier.py against a real node. Put both into one folder: pytest test_cashier.py"""
 
-import os
-import subprocess
-import sys
 from collections.abc import Iterator
 from unittest.mock import patch
 
@@ -10,19 +7,14 @@ import cashier
 import pytest
 
 from leaderlease import blocking
+from leaderlease.testing import Quorum
 
-PORT = os.environ.get("TEST_PORT", "7500")  # the node also uses the next two
 
-
-@pytest.fixture(scope="session")
+@pytest.fixture
 def client() -> Iterator[blocking.Client]:
     """Start a quorum of one node, and connect to it."""
-    with subprocess.Popen([sys.executable, "-m", "leaderlease", "dev", "--nodes", "1", "--port", PORT]) as dev:
-        try:
-            with blocking.connect(f"127.0.0.1:{PORT}", wait=60) as connected:
-                yield connected
-        finally:
-            dev.terminate()
+    with Quorum(), blocking.connect() as connected:
+        yield connected
 
 
 def test_work_ends_when_asked_to_step_down(client: blocking.Client) -> None:

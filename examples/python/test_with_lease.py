@@ -1,4 +1,4 @@
-"""Tests that hold a lease, with pytest-asyncio. Start `leaderlease dev`, then run: pytest test_with_lease.py
+"""Tests that hold a lease, with pytest-asyncio. Run: pytest test_with_lease.py
 
 A fixture runs in a task that ends before the test begins. `client.lead` could not cancel the test then, and says so:
 use `acquire`, and look at `lease.lost`.
@@ -10,14 +10,14 @@ import pytest
 import pytest_asyncio
 
 import leaderlease
+from leaderlease.testing import Quorum
 
 
 @pytest_asyncio.fixture
 async def lease() -> AsyncIterator[leaderlease.Lease]:
     """Hold the lease for one test."""
-    async with leaderlease.connect() as client:
-        held = await client.acquire("shop/tests", "pytest", timeout=30)
-        async with held:
+    with Quorum():
+        async with leaderlease.connect() as client, await client.acquire("shop/tests", "pytest") as held:
             yield held
 
 

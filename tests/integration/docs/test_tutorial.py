@@ -114,6 +114,6 @@ def test_tutorial_quotes_the_files_that_it_runs() -> None:
 
 def test_example_tests_of_the_cashier_pass() -> None:
     """They run without the pytest settings of this project."""
-    environment = {**os.environ, **dead_proxy(), "PYTEST_ADDOPTS": "", "TEST_PORT": str(free_ports(1)[0])}
+    environment = {**os.environ, **dead_proxy(), "PYTEST_ADDOPTS": ""}
     command = [sys.executable, "-m", "pytest", "-c", os.devnull, "--rootdir=.", "--noconftest", "-pno:cacheprovider"]
     subprocess.run([*command, "test_cashier.py"], env=environment, cwd=PROGRAMS, check=True, timeout=2 * PATIENCE_S)

@@ -73,6 +73,15 @@ class _Exit:
 _exit: Final = _Exit()
 
 
+def _own_candidates() -> "list[Candidate]":
+    return [one for one in _exit.pending.copy() if one.process == os.getpid()]
+
+
+def running_candidates() -> "list[Candidate]":
+    """Return the candidates of this process that still compete."""
+    return [one for one in _own_candidates() if not one.is_closing]
+
+
 def _poll(is_over: Callable[[], bool], limit_s: float) -> None:
     until_s = time.monotonic() + limit_s
     while not is_over() and time.monotonic() < until_s:
@@ -96,15 +105,26 @@ class Candidate:
     """Competes from its creation until ``close``.
 
     Attributes:
+        restart: Starts the same ``Elector`` again, or None if its endpoints do not come from the environment.
         lease: The lease of the latest term. It never changes while a call runs.
         has_ended: Whether the last release is over, and the client has disconnected.
     """
 
-    def __init__(self, client: CandidateClient, name: str, identity: str, duration: Duration) -> None:
+    def __init__(
+        self,
+        client: CandidateClient,
+        *,
+        name: str,
+        identity: str,
+        duration: Duration,
+        restart: Callable[[], None] | None,
+    ) -> None:
         self._client = client
-        self._name = name
-        self._identity = identity
+        self.name = name
+        self.identity = identity
         self._duration = duration
+        self.restart = restart
+        self.endpoints = ",".join(map(str, client._inner._endpoints))
         self.process = os.getpid()
         self.lease: Lease | None = None
         self.is_closing = self.has_ended = self._is_exiting = self._is_leading = False
@@ -130,6 +150,11 @@ class Candidate:
         if lease is None or not self._is_leading or self.is_closing:
             return False
         return lease.remaining() > 0 and not lease._inner.ending.is_set()
+
+    @property
+    def can_win(self) -> bool:
+        """Whether a free lease would go to this candidate: it is admitted, and no call of a former term still runs."""
+        return self._refusal is None and not self._jobs and not self.is_closing
 
     def catch_up(self) -> None:
         """End a wait for uWSGI's fork, and give the first answer the time that this wait has taken from it."""
@@ -192,7 +217,7 @@ class Candidate:
         if os.getpid() != self.process:
             return
         _exit.has_begun = self._is_exiting = True
-        pending = [one for one in _exit.pending.copy() if one.process == self.process]
+        pending = _own_candidates()
         try:
             if self._begin_to_close():
                 Call(self._loop, self._await_jobs()).wait()
@@ -239,7 +264,7 @@ class Candidate:
     # --- in the client's thread ------------------------------------------------------------------------------
 
     async def _run(self) -> None:
-        competing = asyncio.create_task(self._compete(), name=f"candidate for {self._name}")
+        competing = asyncio.create_task(self._compete(), name=f"candidate for {self.name}")
         try:
             await self._closed.wait()
             competing.cancel()
@@ -259,7 +284,7 @@ class Candidate:
             wake()
 
     async def _compete(self) -> None:
-        retries = Retries(self._name, action="no job runs here, and the candidate keeps trying")
+        retries = Retries(self.name, action="no job runs here, and the candidate keeps trying")
         while True:
             retries.begin()
             try:
@@ -280,10 +305,10 @@ class Candidate:
             await client.__aenter__()
         lease = await self._try_once() if self._refusal or not self._answered.is_set() else None
         self._refusal = None
-        lease = lease or await campaign(client, self._name, self._identity, self._duration)
+        lease = lease or await campaign(client, self.name, self.identity, self._duration)
         if lease.duration is None:
             client._abandon(lease)
-            raise ConfigError(f"{self._name} {PERMANENT}")
+            raise ConfigError(f"{self.name} {PERMANENT}")
         return lease
 
     async def _try_once(self) -> AsyncLease | None:
@@ -291,13 +316,13 @@ class Candidate:
         client = self._client._inner
         try:
             if isinstance(self._refusal, ConfigError):  # Do not take a permanent lock again to find out.
-                spec = (await client.declaration(self._name)).spec
+                spec = (await client.declaration(self.name)).spec
                 if spec is not None and spec.duration_ms is None:
                     raise self._refusal.with_traceback(None)
-            if lease := await client.try_acquire(self._name, self._identity, duration=self._duration):
+            if lease := await client.try_acquire(self.name, self.identity, duration=self._duration):
                 return lease
         except LeaseRefused as error:
-            if not await is_temporary(client, self._name, error):
+            if not await is_temporary(client, self.name, error):
                 raise
         except ConfigError:
             raise
@@ -312,8 +337,8 @@ class Candidate:
         self.lease = lease
         self._is_leading = True
         self._answered.set()
-        fields = about(self._name, term=lease.term, holder=lease.identity)
-        logger.info("%s: leading under term %d", self._name, lease.term, extra=fields)
+        fields = about(self.name, term=lease.term, holder=lease.identity)
+        logger.info("%s: leading under term %d", self.name, lease.term, extra=fields)
         while self.is_leader:
             self._changed.clear()
             await self._changed.wait()
@@ -330,9 +355,9 @@ class Candidate:
         if was_leading and (names := sorted({job.name for job in self._running_jobs()})):
             logger.warning(
                 "%s: no new job starts until these have ended: %s",
-                self._name,
+                self.name,
                 ", ".join(names),
-                extra=about(self._name),
+                extra=about(self.name),
             )
         await self._await_jobs()
         # Any earlier call may have raised an exception, and left a thread or a request behind.

@@ -62,6 +62,7 @@ class Elector:
         CandidateClient(endpoints, **unsecured)
         options["wait"] = math.inf
         self._new_client = partial(CandidateClient, endpoints, **options)
+        self._has_endpoints = endpoints is not None
         self._candidate: Candidate | None = None
         self._decorated: set[tuple[str, str]] = set()
 
@@ -82,7 +83,13 @@ class Elector:
                 )
             return
         identity = self._identity or default_identity()
-        candidate = Candidate(self._new_client(), self._name, arguments.identity(identity), self._duration)
+        candidate = Candidate(
+            self._new_client(),
+            name=self._name,
+            identity=arguments.identity(identity),
+            duration=self._duration,
+            restart=None if self._has_endpoints else self.start,
+        )
         if self._candidate is earlier:
             self._candidate = candidate
         else:  # Another thread was faster. A second candidate could win, and would then run nothing.
