@@ -16,7 +16,6 @@ import os
 import selectors
 import sys
 import threading
-import time
 from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
@@ -54,7 +53,11 @@ def run_apart(work: Callable[[], None]) -> None:
 
 def wait_for_ending_threads() -> None:
     """Wait until the native threads that have done their work are gone, because uWSGI forks without Python's hooks."""
-    _ends.wait(time.sleep)
+    _ends.wait(threading.Event().wait)  # The tests of an application often replace ``time.sleep``.
+
+
+def _may_use_greenlets() -> bool:
+    return "gevent.monkey" in sys.modules or "eventlet.patcher" in sys.modules
 
 
 def _run_to_end(work: Callable[[], None]) -> None:
@@ -62,7 +65,7 @@ def _run_to_end(work: Callable[[], None]) -> None:
     try:
         work()
     finally:
-        if "greenlet" in sys.modules:
+        if _may_use_greenlets():
             _ends.begin()
 
 
@@ -128,9 +131,9 @@ def start_thread(thread: threading.Thread) -> None:
         hub = get_hub()
         _homes.get(hub, hub).loop.run_callback_threadsafe(spawn_raw, thread.start)
         return
-    if "greenlet" in sys.modules and not is_green():
+    if _may_use_greenlets() and not is_green():
         # The thread is native, but uses greenlets if only the sockets or the clock are patched.
-        def run() -> None:
+        def run(*_: object) -> None:  # Sentry passes the thread, as it would to the method.
             del thread.run  # It refers to the thread, which would keep its arguments until a garbage collection.
             _run_to_end(thread.run)
 

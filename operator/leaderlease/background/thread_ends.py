@@ -4,7 +4,8 @@ After Python is done with such a thread, and ``join`` has returned, greenlet cle
 GIL. A child that is forked at that moment inherits the locked mutex, and hangs at its exit.
 
 Only Linux tells when a thread is gone, so nothing waits on other platforms. A wait in ``close`` alone was rejected:
-some threads end without a ``close``, and another greenlet can fork during one.
+some threads end without a ``close``, and another greenlet can fork during one. The price is that Python ignores the
+exception of a signal handler that runs while a fork waits, which is usually for a millisecond.
 """
 
 import os

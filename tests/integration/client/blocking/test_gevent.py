@@ -192,6 +192,23 @@ if (child := os.fork()) == 0:
     sys.exit()
 assert os.waitpid(child, 0)[1] == 0
 """
+WRAPPED_THREADS = """
+def start(thread, start=threading.Thread.start):  # as Sentry does
+    run = getattr(thread.run, "__func__", thread.run)
+    thread.run = lambda: run(threading.current_thread())
+    start(thread)
+
+threading.Thread.start = start
+lost = threading.Event()
+with blocking.connect(endpoint, wait=30) as client:
+    client.let_expire(client.acquire(name, "alice", on_lost=lost.set))
+    assert lost.wait(30)
+"""
+MOCKED_SLEEP = """
+time.sleep = lambda seconds: 1 / 0
+with blocking.connect(endpoint, wait=30):
+    pass
+"""
 TOKEN_THREAD = """
 client = blocking.connect(endpoint, token=end_slowly, wait=30).__enter__()
 """
@@ -268,6 +285,16 @@ def test_fork_waits_for_a_native_thread_that_is_ending(start: Start, how: str, p
 @pytest.mark.parametrize("patch", ["first", "after the import"])
 def test_child_ignores_the_end_of_a_thread_of_its_parent(start: Start, patch: str) -> None:
     program, _ = start(UNNOTICED_END, patch)
+    assert (program.exit_code(), program.output) == (0, "")
+
+
+def test_callbacks_run_if_a_tracing_library_wraps_every_thread(start: Start) -> None:
+    program, _ = start(WRAPPED_THREADS, "without threads")
+    assert (program.exit_code(), program.output) == (0, "")
+
+
+def test_close_does_not_call_a_sleep_that_a_test_has_replaced(start: Start) -> None:
+    program, _ = start(SLOW_LOOPS + MOCKED_SLEEP)
     assert (program.exit_code(), program.output) == (0, "")
 
 
