@@ -13,7 +13,7 @@ import click
 from leaderlease.client.transport import pod_directory, variables
 from leaderlease.client.transport.endpoints import ENDPOINTS_DEFAULT, ENDPOINTS_VARIABLE
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import shown_path
+from leaderlease.parsing.files import read_token, shown_path
 
 Tls = tuple[str | None, str | None, str]
 """The paths to the certificate, private key and CA certificate files."""
@@ -77,7 +77,7 @@ def credentials_of(
     """
     if token_file is None and cert is None:  # a certificate is an identity of its own
         token_file = pod_directory.find(pod_directory.TOKEN)
-    return tls_paths(cert, key, ca or pod_directory.find(pod_directory.CA)), variables.token_of(token_file)
+    return tls_paths(cert, key, ca or pod_directory.find(pod_directory.CA)), token_of(token_file)
 
 
 def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | None:
@@ -93,3 +93,26 @@ def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | Non
     if key is not None and cert is None:
         raise ConfigError(f"--tls-key {shown_path(key, '--tls-key')} requires --tls-cert")
     return (str(cert) if cert is not None else None, str(key) if key is not None else None, str(ca))
+
+
+def token_of(path: Path | None) -> str | Callable[[], str]:
+    """Return a function that rereads the token file for each connection, or an empty string if ``path`` is None.
+
+    Raises:
+        ConfigError: The file does not contain a token.
+    """
+    if path is None:
+        return ""
+    try:
+        token = read_token(path)
+    except OSError as error:
+        raise ConfigError(f"--token-file {shown_path(path, '--token-file')} {error.strerror}") from error
+    if not token or not token.isascii():
+        raise ConfigError(f"--token-file {path} must contain a token")
+
+    def read_again() -> str:
+        nonlocal token
+        token = read_token(path, waits=False) or token
+        return token
+
+    return read_again

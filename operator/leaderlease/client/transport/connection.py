@@ -123,9 +123,7 @@ class Connection(asyncio.Protocol):
         """Record why the connection closed, and notify the connection's owner."""
         reason = reason_of(exc) if exc is not None else CLOSED
         if reason == CLOSED and not self._has_heard:
-            hint = "may require a client certificate, or not accept this one" if self.has_tls else "may require TLS"
-            if not self.has_tls and variables.path_in(variables.TLS_CA):
-                hint += f"; the SDK ignores {variables.TLS_CA} if it gets endpoints, tls or token, or a pod's token"
+            hint = "may require a client certificate, or not accept this one" if self.has_tls else _tls_hint()
             reason = f"{CLOSED} before its hello: it {hint}"
         if self._transport is not None:
             self._reason = self._reason or reason
@@ -177,3 +175,9 @@ class Connection(asyncio.Protocol):
         if dialing.done() and self._transport is None and not self.ended.done():
             self.ended.set_result(None)
             self._owner.ended(self, self._reason or CLOSED)
+
+
+def _tls_hint() -> str:
+    if variables.path_in(variables.TLS_CA) is None:
+        return f"may require TLS, with its CA in {variables.TLS_CA}"
+    return f"may require TLS; the SDK ignores {variables.TLS_CA} if it gets endpoints, tls or token, or a pod's token"

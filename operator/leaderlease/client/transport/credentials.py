@@ -11,11 +11,12 @@
 import asyncio
 import contextlib
 import itertools
+import logging
 import os
 import sys
 import threading
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,7 +24,7 @@ from leaderlease.background.blocking_call import STUCK_S, BlockingCall
 from leaderlease.client import arguments
 from leaderlease.client.transport import pod_directory, variables
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_token
+from leaderlease.parsing.files import read_token, shown_path
 from leaderlease.parsing.values import refuse_secret
 
 if TYPE_CHECKING:
@@ -36,6 +37,8 @@ PATIENCE_SHARE: Final = 8
 """The connect timeout is divided by this value to get the time allowed for reloading credentials."""
 REFRESH_S: Final = 30.0
 """Interval between credential reloads. The kubelet renews a token at least two minutes before it expires."""
+
+logger = logging.getLogger("leaderlease.session")
 
 
 class TokenFunction:
@@ -148,7 +151,7 @@ def default_credentials() -> Credentials:
     Unlike in a command, the variables do not replace a pod's files: a pod may have set them for its commands alone.
 
     Raises:
-        ConfigError: The directory, a variable or a file is unusable.
+        ConfigError: The directory or a TLS file is unusable, or a TLS variable is missing.
     """
     ca = pod_directory.find(pod_directory.CA)
     token = pod_directory.find(pod_directory.TOKEN)
@@ -163,13 +166,31 @@ def default_credentials() -> Credentials:
 def _from_variables() -> Credentials:
     paths = {name: variables.path_in(name) for name in variables.TLS}
     given = [name for name, path in paths.items() if path is not None]
-    token = variables.token_of(variables.path_in(variables.TOKEN_FILE), variables.TOKEN_FILE)
+    token_file = variables.path_in(variables.TOKEN_FILE)
+    token = partial(_read_optional_token, token_file) if token_file is not None else None
     if given not in ([], [variables.TLS_CA], list(paths)):
         raise ConfigError(f"{given[0]} requires {' and '.join(name for name in paths if name not in given)}")
     try:
         return Credentials(tuple(paths.values()) if given else None, token)
     except ConfigError as error:
         raise ConfigError(f"{', '.join(given)}: {error}") from None
+
+
+def _read_optional_token(path: Path) -> str:
+    """Return the token, or warn and return none. The nodes may need none, and the file may be meant for a command."""
+    try:
+        if (token := read_token(path, waits=False)) and token.isascii():
+            return token
+        reason = "must contain a token"
+    except OSError as error:
+        reason = str(error.strerror)
+    _warn_once(f"{variables.TOKEN_FILE} {shown_path(path, 'token')} {reason}; the client continues without that file")
+    return ""
+
+
+@lru_cache(maxsize=1)
+def _warn_once(text: str) -> None:
+    logger.warning("%s", text)
 
 
 def _interpret(tls: object) -> "tuple[ssl.SSLContext | None, ClientTls | None]":

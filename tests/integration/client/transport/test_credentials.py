@@ -11,9 +11,9 @@ import trustme
 
 import leaderlease
 from leaderlease.background import blocking_call
+from leaderlease.cli.options import token_of
 from leaderlease.client.transport import credentials
 from leaderlease.client.transport.credentials import Credentials
-from leaderlease.client.transport.variables import token_of
 from leaderlease.net import tls
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum

@@ -1,5 +1,6 @@
 """The SDK takes its credentials from the variables that the commands read, unless it has others."""
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -51,27 +52,30 @@ def test_client_with_its_own_endpoints_is_told_that_it_has_ignored_the_variables
         pass
 
 
-async def test_token_file_is_read_when_the_client_connects(
+async def test_token_file_is_read_when_the_client_connects_and_goes_with_the_uid_of_the_pod(
     quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", (await quorum.node()).endpoint)
     monkeypatch.setenv(TOKEN_FILE, str(path := tmp_path / "token"))
     monkeypatch.setenv(TLS_CA, "")  # As for the commands, an empty variable is not set.
+    monkeypatch.setenv("POD_UID", "uid")
     path.write_text("first")
     client = leaderlease.connect()
     path.write_text("second\n")
     async with client:
-        assert (await quorum.received(wire.Hello)).token == "second"
+        await client.acquire("shop/billing", "alice")
+    assert (await quorum.received(wire.Hello)).token == "second"
+    assert (await quorum.received(wire.AcquireRequest)).holder.pod_uid == "uid"
 
 
 @pytest.mark.parametrize("given", [{"endpoints": "127.0.0.1:1"}, {"tls": True}, {"token": "own"}, {"token": None}])
-@pytest.mark.parametrize("variable", [TLS_CA, TOKEN_FILE])
 def test_any_of_three_arguments_leaves_the_variables_unread(
-    variable: str, given: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+    given: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv(variable, "/absent/file")
-    leaderlease.connect(**given)
-    with pytest.raises(leaderlease.ConfigError, match=f"{variable}.*/absent/file"):
+    monkeypatch.setenv(TLS_CA, "/absent/file")
+    monkeypatch.setenv(TOKEN_FILE, "/absent/token")
+    assert not callable(leaderlease.connect(**given)._token)
+    with pytest.raises(leaderlease.ConfigError, match=f"{TLS_CA}.*/absent/file"):
         leaderlease.connect()
 
 
@@ -91,9 +95,27 @@ def test_missing_variable_is_named(files: object, monkeypatch: pytest.MonkeyPatc
         leaderlease.connect()
 
 
-@pytest.mark.parametrize("variable", [TLS_CA, TOKEN_FILE])
-def test_secret_in_place_of_a_path_is_not_shown(variable: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(variable, "S3cr3t")
-    with pytest.raises(leaderlease.ConfigError, match=variable) as caught:
+@pytest.mark.parametrize("make", [lambda path: None, Path.touch, os.mkfifo], ids=["absent", "empty", "FIFO"])
+async def test_unusable_token_file_gets_one_warning_and_does_not_stop_a_client_that_needs_no_token(
+    quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, make: Any
+) -> None:
+    make(tmp_path / "token")
+    monkeypatch.setenv("LEADERLEASE_ENDPOINTS", (await quorum.node()).endpoint)
+    monkeypatch.setenv(TOKEN_FILE, str(tmp_path / "token"))
+    for _ in range(2):
+        async with leaderlease.connect():
+            assert (await quorum.received(wire.Hello)).token == ""
+    assert caplog.text.count(f"{TOKEN_FILE} {tmp_path}/token") == 1
+
+
+def test_secret_in_place_of_a_path_is_not_shown(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setenv(TOKEN_FILE, "S3cr3t")
+    leaderlease.connect()._token._function()
+    assert TOKEN_FILE in caplog.text
+    assert "S3cr3t" not in caplog.text
+    monkeypatch.setenv(TLS_CA, "S3cr3t")
+    with pytest.raises(leaderlease.ConfigError, match=TLS_CA) as caught:
         leaderlease.connect()
     assert "S3cr3t" not in str(caught.value)
