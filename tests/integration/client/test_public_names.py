@@ -41,6 +41,12 @@ def test_blocking_sdk_has_same_names_and_parameters_as_async_sdk() -> None:
     )
 
 
+def test_import_of_all_blocking_names_keeps_a_name_of_the_program() -> None:
+    names = {"Token": "own"}
+    exec("from leaderlease.blocking import *", names)
+    assert (names["Token"], names["connect"]) == ("own", blocking.connect)
+
+
 @pytest.mark.parametrize("home", [leaderlease, blocking], ids=["async", "blocking"])
 @pytest.mark.parametrize("name", ["connect", "elect"])
 def test_type_hints_can_be_resolved_at_runtime(home: object, name: str) -> None:
