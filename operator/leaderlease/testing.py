@@ -7,6 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent import futures
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Self
@@ -14,10 +15,12 @@ from typing import Final, Self
 import msgspec
 
 from leaderlease.atomic_write import write_atomically
+from leaderlease.bounds import DURATION_MAX_MS
 from leaderlease.client import arguments, staged
 from leaderlease.client.blocking.candidate import Candidate, running_candidates
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lease
+from leaderlease.client.sdk import leave_durations_to_caller
 from leaderlease.client.transport import pod_directory, variables
 from leaderlease.client.transport.endpoints import ENDPOINTS_VARIABLE
 from leaderlease.errors import ConfigError, NotHolder, QuorumUnavailable
@@ -27,9 +30,11 @@ __all__ = ["Quorum"]
 
 IDENTITY: Final = "elsewhere"
 CONNECT_S: Final = 30.0
+DURATION_S: Final = DURATION_MAX_MS / 1_000
+"""The duration of an undeclared lease that is held elsewhere. It outlasts any outage."""
 STEP_DOWN_S: Final = 2.0
-TAKE_ROUNDS: Final = 15
-"""How long a holder gets to step down before its lease is left to expire, and how many such waits there are."""
+TAKE_S: Final = 30.0
+"""How long a holder gets to step down before its lease is left to expire, and how long the whole handover may take."""
 SETTLE_S: Final = 10.0
 SETTLE_POLL_S: Final = 0.02
 """How long the end of a block waits for an ``Elector`` to lead again, and how often it looks."""
@@ -39,8 +44,8 @@ logger = logging.getLogger("leaderlease.lease")
 
 _in_use: Final[set[str]] = set()
 """The endpoints of each ``Quorum`` that runs in this process."""
-_started_at_import: Final[set[Callable[[], None]]] = set()
-"""The ``start`` of each ``Elector`` that was found running outside a ``Quorum``."""
+_suspended: Final[list[Candidate]] = []
+"""The candidates that were started outside a ``Quorum``, such as at an import, and wait for the next one."""
 
 
 class Quorum:
@@ -50,7 +55,7 @@ class Quorum:
     variables that name credentials are not set. The node and its files are removed even if the test is killed.
 
     An ``Elector`` without ``endpoints`` that already runs moves to this quorum, and to each later one. The end of the
-    block closes every ``Elector`` that uses it.
+    block closes every ``Elector`` that uses it, whose calls then raise ``ConfigError`` until it starts again.
 
     Raises:
         QuorumUnavailable: On entry, the node could not be started.
@@ -73,8 +78,7 @@ class Quorum:
             cleanup.callback(_set_variables, _set_variables({**hidden, **own}))
             _in_use.add(self.endpoints)
             cleanup.callback(_in_use.remove, self.endpoints)
-            cleanup.callback(self._close_electors)
-            _move_electors()
+            cleanup.callback(self._close_electors, _move_electors())
             self._cleanup = cleanup.pop_all()
         return self
 
@@ -108,6 +112,9 @@ class Quorum:
         A holder loses its lease after the usual time, which is at most the lease's duration. In the block, a call of
         ``once_per`` gives up after a second. At its end, the node continues with all that it had stored, and an
         ``Elector`` of this process leads again, unless one of its jobs still runs.
+
+        A key or a declared lease that is held elsewhere expires too. A waiting candidate can then lead for a moment,
+        before the other replica takes it back.
 
         Raises:
             ConfigError: The quorum is already in an outage.
@@ -165,7 +172,9 @@ class Quorum:
         return self._node
 
     def _client(self) -> Client:
-        return Client(self.endpoints, name=IDENTITY, wait=CONNECT_S)
+        client = Client(self.endpoints, name=IDENTITY, wait=CONNECT_S)
+        leave_durations_to_caller(client._inner)
+        return client
 
     @property
     def _obstacles(self) -> Path:
@@ -178,9 +187,11 @@ class Quorum:
     def _electors(self) -> list[Candidate]:
         return [one for one in running_candidates() if one.endpoints == self.endpoints]
 
-    def _close_electors(self) -> None:
+    def _close_electors(self, moved: set[Callable[[], None]]) -> None:
         for candidate in self._electors():
-            candidate.close()
+            candidate.dismiss("the end of a Quorum has closed this Elector; call start() inside each Quorum")
+            if candidate.restart in moved:
+                _suspended.append(candidate)
 
     def _await_electors(self) -> None:
         """Wait until the lease of each ``Elector`` has a holder, so that the next line of the test meets no race."""
@@ -222,34 +233,38 @@ def _set_variables(values: dict[str, str | None]) -> dict[str, str | None]:
     return before
 
 
-def _move_electors() -> None:
+def _move_electors() -> set[Callable[[], None]]:
+    """Point each ``Elector`` that was started outside a ``Quorum`` at the new one, and return their ``start``."""
     for candidate in running_candidates():
         if candidate.restart is not None and candidate.endpoints not in _in_use:
             candidate.close()
-            _started_at_import.add(candidate.restart)
-    for start in _started_at_import:
+            _suspended.append(candidate)
+    starts = {one.restart for one in _suspended if one.restart is not None}
+    _suspended.clear()
+    for start in starts:
         start()
+    return starts
 
 
 def _take(client: Client, name: str) -> Lease:
     """Acquire a lease from whoever has it, by the same means as an administrator."""
-    if isinstance(answer := client.try_acquire(name, IDENTITY), Lease):
+    if isinstance(answer := client.try_acquire(name, IDENTITY, duration=DURATION_S), Lease):
         return answer
+    # One request keeps its place in the queue. Otherwise a former holder that campaigns again would come first.
+    threads = futures.ThreadPoolExecutor(1)
+    taking = threads.submit(client.acquire, name, IDENTITY, duration=DURATION_S, timeout=TAKE_S)
+    threads.shutdown(wait=False)
     asked_term = 0
-    for _ in range(TAKE_ROUNDS):
-        if (info := client.get(name)) is not None and info.holder is not None:
+    while not taking.done():
+        if (info := client.get(name)) is not None and info.holder is not None and info.holder.name != IDENTITY:
             with suppress(NotHolder):
                 if info.term == asked_term:
-                    client.release(name, nonce=info.holder.nonce, successor=IDENTITY)
+                    client.release(name, nonce=info.holder.nonce)
                 else:
-                    client.step_down(name, IDENTITY)
+                    client.step_down(name, IDENTITY, term=info.term)
             asked_term = info.term
-        with suppress(TimeoutError):
-            return client.acquire(name, IDENTITY, timeout=STEP_DOWN_S)
-    raise TimeoutError(
-        f"{name}: the lease was not free within {TAKE_ROUNDS * STEP_DOWN_S:g} s; release it before held_elsewhere(), "
-        "or use a shorter duration"
-    )
+        futures.wait([taking], STEP_DOWN_S)
+    return taking.result()
 
 
 def _is_settled(client: Client, name: str, electors: list[Candidate]) -> bool:

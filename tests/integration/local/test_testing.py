@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from subprocess import PIPE
@@ -157,9 +158,11 @@ def test_elector_is_a_standby_in_each_block_and_leads_at_once_after_it(quorum: Q
     assert leader.is_leader
 
 
-def test_elector_that_a_test_has_not_closed_can_start_in_the_next_quorum() -> None:
+def test_elector_that_a_test_has_started_must_be_started_again_in_the_next_quorum() -> None:
     for _ in range(2):
         with Quorum():
+            with pytest.raises(ConfigError, match=r"start\(\)"):
+                poll()
             leader.start()
             assert poll() == 1
             assert _holder(LEASE) == leader.lease.identity
@@ -190,10 +193,16 @@ class Mails(unittest.TestCase):
 
     test_leads_again = test_leads
 
+    def test_stays_closed(self):
+        self.doCleanups()
+        leader.close()
+        with Quorum():
+            self.assertRaises(leaderlease.ConfigError, leader.only(lambda: 1))
+
 def tearDownModule():
     closed.close()
 """
-    assert "Ran 2 tests" in _run(tmp_path, {"test_mails.py": program}, "-m", "unittest")
+    assert "Ran 3 tests" in _run(tmp_path, {"test_mails.py": program}, "-m", "unittest")
 
 
 def test_second_quorum_leaves_the_electors_of_the_first_alone(quorum: Quorum) -> None:
@@ -235,13 +244,32 @@ def test_holder_that_does_not_step_down_has_lost_its_lease_on_entry(quorum: Quor
 
 
 @pytest.mark.slow
-def test_lease_is_still_held_elsewhere_after_an_outage(quorum: Quorum) -> None:
-    with quorum.held_elsewhere(LEASE), blocking.connect() as client:
+def test_holder_that_campaigns_again_after_its_loss_does_not_win_the_lease_back(quorum: Quorum) -> None:
+    terms: list[int] = []
+
+    def work(lease: blocking.Lease) -> None:
+        terms.append(lease.term)
+        if len(terms) == 1:
+            lease.lost.wait()
+
+    with blocking.connect() as client, ThreadPoolExecutor() as threads:
+        electing = threads.submit(blocking.elect, client, LEASE, "alice", on_started=work)
+        until("alice leads", lambda: terms)
+        with quorum.held_elsewhere(LEASE):
+            assert terms == [1]
+        electing.result(PATIENCE_S)
+    assert terms == [1, 3]
+
+
+@pytest.mark.slow
+def test_lease_and_key_are_still_held_elsewhere_after_an_outage(quorum: Quorum) -> None:
+    with quorum.held_elsewhere(LEASE), quorum.held_elsewhere(JOB), blocking.connect() as client:
         leader.start()
         longer = client.acquire("shop/longer", "alice", duration="6s")
         with quorum.outage():
             assert longer.lost.wait(PATIENCE_S)
-        assert (poll(), _holder(LEASE)) == (None, "elsewhere")
+        assert (poll(), _holder(LEASE), _holder(JOB)) == (None, "elsewhere", "elsewhere")
+        assert client.verify(LEASE, 1)
     assert leader.is_leader
 
 

@@ -105,7 +105,7 @@ class Candidate:
     """Competes from its creation until ``close``.
 
     Attributes:
-        restart: Starts the same ``Elector`` again, or None if its endpoints do not come from the environment.
+        restart: Starts the same ``Elector`` again. None if it has its own endpoints, or the application has closed it.
         lease: The lease of the latest term. It never changes while a call runs.
         has_ended: Whether the last release is over, and the client has disconnected.
     """
@@ -207,6 +207,11 @@ class Candidate:
             if not _exit.has_begun:  # Otherwise, later candidates rely on this handler to wait for their releases.
                 atexit.unregister(self._close_at_exit)
                 _exit.pending.pop(self, None)
+
+    def dismiss(self, why: str) -> None:
+        """Close without the application's request, and make later calls raise. Skipping them would go unnoticed."""
+        self.close()
+        self._refusal = ConfigError(f"{self.name}: {why}")
 
     def _close_at_exit(self) -> None:
         """Wait for this candidate's jobs, and leave the wait for a slow release to the handler that runs last.

@@ -105,6 +105,7 @@ class Elector:
         the release. In async code, use ``await asyncio.to_thread(elector.close)``.
         """
         if self._candidate is not None:
+            self._candidate.restart = None
             self._candidate.close()
 
     @property
