@@ -51,8 +51,8 @@ class Hosts:
     def job(self, name: str, command: str) -> Iterator[Program]:
         """Run a command that ends with ``&`` until the end of the block."""
         job = Program(name, self.folder / f"{name}.log")
-        script = f"cd {self.folder}\nexec {sys.prefix}/bin/{command.removesuffix('&')}"
-        job.launch(["bash", "-ec", self._with_variables(script)])
+        script = self._with_variables(f"exec {sys.prefix}/bin/{command.removesuffix('&')}")
+        job.launch(["bash", "-ec", f"cd {self.folder}\n{script}"])
         try:
             yield job
         finally:
