@@ -13,7 +13,7 @@ import click
 from leaderlease.client.transport import pod_directory, variables
 from leaderlease.client.transport.endpoints import ENDPOINTS_DEFAULT, ENDPOINTS_VARIABLE
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_token, shown_path
+from leaderlease.parsing.files import read_token, require_token, shown_path
 
 Tls = tuple[str | None, str | None, str]
 """The paths to the certificate, private key and CA certificate files."""
@@ -104,11 +104,9 @@ def token_of(path: Path | None) -> str | Callable[[], str]:
     if path is None:
         return ""
     try:
-        token = read_token(path)
+        token = require_token(path)
     except OSError as error:
         raise ConfigError(f"--token-file {shown_path(path, '--token-file')} {error.strerror}") from error
-    if not token or not token.isascii():
-        raise ConfigError(f"--token-file {path} must contain a token")
 
     def read_again() -> str:
         nonlocal token

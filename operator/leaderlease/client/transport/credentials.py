@@ -24,7 +24,7 @@ from leaderlease.background.blocking_call import STUCK_S, BlockingCall
 from leaderlease.client import arguments
 from leaderlease.client.transport import pod_directory, variables
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_token, shown_path
+from leaderlease.parsing.files import read_token, require_token, shown_path
 from leaderlease.parsing.values import refuse_secret
 
 if TYPE_CHECKING:
@@ -179,13 +179,11 @@ def _from_variables() -> Credentials:
 def _read_optional_token(path: Path) -> str:
     """Return the token, or warn and return none. The nodes may need none, and the file may be meant for a command."""
     try:
-        if (token := read_token(path, waits=False)) and token.isascii():
-            return token
-        reason = "must contain a token"
+        return require_token(path, waits=False)
     except OSError as error:
-        reason = str(error.strerror)
-    _warn_once(f"{variables.TOKEN_FILE} {shown_path(path, 'token')} {reason}; the client continues without that file")
-    return ""
+        fault = f"{variables.TOKEN_FILE} {shown_path(path, 'token')} {error.strerror}"
+        _warn_once(f"{fault}; the client continues without that file")
+        return ""
 
 
 @lru_cache(maxsize=1)
