@@ -243,7 +243,6 @@ def test_holder_that_does_not_step_down_has_lost_its_lease_on_entry(quorum: Quor
             assert (lease.remaining(), _holder(LEASE)) == (0, "elsewhere")
 
 
-@pytest.mark.slow
 def test_holder_that_campaigns_again_after_its_loss_does_not_win_the_lease_back(quorum: Quorum) -> None:
     terms: list[int] = []
 
@@ -261,7 +260,6 @@ def test_holder_that_campaigns_again_after_its_loss_does_not_win_the_lease_back(
     assert terms == [1, 3]
 
 
-@pytest.mark.slow
 def test_lease_and_key_are_still_held_elsewhere_after_an_outage(quorum: Quorum) -> None:
     with quorum.held_elsewhere(LEASE), quorum.held_elsewhere(JOB), blocking.connect() as client:
         leader.start()
