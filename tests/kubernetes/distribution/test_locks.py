@@ -38,3 +38,11 @@ def test_the_images_have_the_versions_that_the_tests_use(python: str) -> None:
     build, agent, operator, test, dev = (versions(name, python).items() for name in names)
     assert agent < operator < test < dev
     assert build < test
+
+
+@pytest.mark.parametrize("file", ["Makefile", "Dockerfile"])
+def test_pip_installs_a_lock_without_resolving_it_again(file: str) -> None:
+    """Otherwise a new release of a locked package can make the installation fail."""
+    installs = re.findall(r"\binstall .*--require-hashes.*", (lock.ROOT / file).read_text())
+    assert installs
+    assert [line for line in installs if "--no-deps" not in line] == []
