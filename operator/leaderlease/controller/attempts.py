@@ -7,7 +7,7 @@
 - A conflict only means that the cached object was stale. Conflicts are reported only if they keep recurring.
 """
 
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -30,6 +30,7 @@ from leaderlease.controller.actions import (
     Withdraw,
     without,
 )
+from leaderlease.controller.kube.conditions import Reason
 from leaderlease.controller.kube.resource import EVENT, LEADER_QUORUM, POD
 
 PAUSE_FIRST_S: Final = 0.25
@@ -43,11 +44,6 @@ DECLARATION: Final = "declaration"
 """The pseudo-kind for a lease declaration stored in a quorum."""
 READ: Final = "Read"
 """The ``Target.verb`` value for a read that must succeed before a write."""
-
-REFUSED: Final = "Refused"
-CHANGED: Final = "ChangedByPolicy"
-UNDONE: Final = "ChangedByAnother"
-NO_ANSWER: Final = "NoAnswer"
 
 
 class Target(msgspec.Struct, frozen=True):
@@ -72,7 +68,7 @@ class Failure(msgspec.Struct, frozen=True):
     """
 
     target: Target
-    reason: str
+    reason: Reason
     message: str
 
 
@@ -93,7 +89,7 @@ class Attempts(msgspec.Struct, frozen=True):
     due_s: float = 0.0
     failed: int = 0
     written: int = 0
-    reason: str = ""
+    reason: Reason | Literal[""] = ""
     message: str = ""
 
 
@@ -155,7 +151,7 @@ def after_success(known: Attempts | None, action: Action, now_s: float) -> Attem
     is_kept = isinstance(action, Apply | Merge | Delete | Scale | Label | Annotate | PatchStatus)
     if known is None or not is_kept or is_forgotten(known, now_s):
         return Attempts(action, now_s, written=1)
-    is_again = known.reason == UNDONE or _content(known.action) == _content(action)
+    is_again = known.reason == Reason.CHANGED_BY_ANOTHER or _content(known.action) == _content(action)
     written = known.written + 1 if is_again else 1
     if written <= REPEATS_MAX:
         return Attempts(action, now_s, written=written)
@@ -166,12 +162,14 @@ def after_success(known: Attempts | None, action: Action, now_s: float) -> Attem
         due_s=now_s + _pause_s(written - REPEATS_MAX),
         failed=0,
         written=written,
-        reason=UNDONE,
+        reason=Reason.CHANGED_BY_ANOTHER,
         message=message,
     )
 
 
-def after_failure(known: Attempts | None, action: Action, now_s: float, reason: str, message: str) -> Attempts:
+def after_failure(
+    known: Attempts | None, action: Action, now_s: float, reason: Reason | Literal[""], message: str
+) -> Attempts:
     """Return the updated attempt history, including the next retry time, after a failed write."""
     failed = known.failed + 1 if known is not None else 1
     return Attempts(
@@ -188,7 +186,7 @@ def after_failure(known: Attempts | None, action: Action, now_s: float, reason: 
 def after_conflict(known: Attempts | None, action: Action, now_s: float, message: str) -> Attempts:
     """Return the updated attempt history after a write conflict caused by a stale cached object."""
     if known is not None and known.failed >= REPEATS_MAX:
-        return after_failure(known, action, now_s, UNDONE, message)
+        return after_failure(known, action, now_s, Reason.CHANGED_BY_ANOTHER, message)
     known = known or Attempts(action, now_s)
     return replace(known, action=action, at_s=now_s, due_s=now_s, failed=known.failed + 1)
 

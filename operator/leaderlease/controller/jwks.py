@@ -19,7 +19,7 @@ from leaderlease.backoff import grown
 from leaderlease.controller.connections.leadership import Leadership
 from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.apiserver import Api, ApiError
-from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType, Reason
 from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.errors import LeaderLeaseError
@@ -32,7 +32,6 @@ RETRY_FIRST_S: Final = 0.5
 """The initial retry delay, which doubles after each failure up to ``KEYS_EVERY_S``."""
 FAILURES_MAX: Final = 3
 """Consecutive failures after which a quorum gets the TokenKeysStale condition."""
-TOKEN_KEYS_STALE: Final = "TokenKeysStale"
 EFFECT: Final = "so the nodes may refuse the tokens of pods"
 
 logger = logging.getLogger("leaderlease.operator.keys")
@@ -69,7 +68,10 @@ async def hand_over_keys(
         if isinstance(error, ApiError) and not error.status:
             raise
         message = f"the API server's token signing keys cannot be read, {EFFECT}: {error}"
-        return {watcher.name: Condition(TOKEN_KEYS_STALE, TRUE, "Unreadable", message) for watcher in watchers}
+        return {
+            watcher.name: Condition(ConditionType.TOKEN_KEYS_STALE, TRUE, Reason.UNREADABLE, message)
+            for watcher in watchers
+        }
     failed = {}
     for watcher in watchers:
         if watcher.client is None or handed.get(watcher.name) == wanted:
@@ -80,7 +82,7 @@ async def hand_over_keys(
             await watcher.client.set_keys(*wanted)
         except LeaderLeaseError as error:
             message = f"the quorum did not accept the token signing keys, {EFFECT}: {error}"
-            failed[watcher.name] = Condition(TOKEN_KEYS_STALE, TRUE, "NotAccepted", message)
+            failed[watcher.name] = Condition(ConditionType.TOKEN_KEYS_STALE, TRUE, Reason.NOT_ACCEPTED, message)
         else:
             handed[watcher.name] = wanted
             logger.info("quorum %s: received the token signing keys of %s", watcher.name, issuer)

@@ -35,6 +35,7 @@ from leaderlease.controller.apply import Applier, NotLeading
 from leaderlease.controller.attempts import Attempts, Failure, Target, target_of
 from leaderlease.controller.kube.apiserver import CONFLICT, ApiError
 from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.conditions import Reason
 from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import Kind
 from leaderlease.errors import LeaderLeaseError
@@ -187,7 +188,7 @@ class Writer:
         }
         for target in self._waiting.get(key, ()):
             if target not in found and self._unanswered_at_s(target) <= time.monotonic():
-                found[target] = Failure(target, attempts.NO_ANSWER, UNANSWERED)
+                found[target] = Failure(target, Reason.NO_ANSWER, UNANSWERED)
         return list(found.values())
 
     def failures_shown_on(self, shown: QueueKey) -> Iterator[Failure]:
@@ -275,7 +276,7 @@ class Writer:
 
     async def _attempt(self, key: QueueKey, action: Action) -> None:
         target = target_of(action)
-        reason = ""
+        reason: Reason | None = None
         message = ""
         began_s = time.monotonic()
         known = self._known.get(key, {}).get(target)
@@ -283,7 +284,7 @@ class Writer:
             if not self.applier.permits(action):
                 return
             if field := changed_field(action, await self.applier.carry_out(action)):
-                reason, message = attempts.CHANGED, f"an admission policy or webhook changes {field}"
+                reason, message = Reason.CHANGED_BY_POLICY, f"an admission policy or webhook changes {field}"
         except NotLeading:
             return
         except ApiError as error:
@@ -297,14 +298,14 @@ class Writer:
             if not error.status and isinstance(action, PatchStatus | Post) and time.monotonic() < began_s + PATIENCE_S:
                 self._record(key, attempts.after_failure(known, action, now_s=time.monotonic(), reason="", message=""))
                 return
-            reason = attempts.REFUSED if error.status else attempts.NO_ANSWER
+            reason = Reason.REFUSED if error.status else Reason.NO_ANSWER
             message = str(error)
         except LeaderLeaseError as error:
-            reason, message = attempts.REFUSED, str(error)
+            reason, message = Reason.REFUSED, str(error)
         except Exception as error:
             # A bug. It must not affect other writes.
             logger.exception("could not write %s %s", target.kind, target.name, extra=about(key.lease_name))
-            reason, message = attempts.REFUSED, f"internal error: {type(error).__name__}"
+            reason, message = Reason.REFUSED, f"internal error: {type(error).__name__}"
         if reason:
             self._record(key, attempts.after_failure(known, action, time.monotonic(), reason, message))
         else:

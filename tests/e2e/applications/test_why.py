@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube, plugin
+from leaderlease.controller.kube.lease_status import lease_status
 from leaderlease.controller.leases.facts import cause_in
 
 pytestmark = pytest.mark.slow
@@ -107,7 +108,7 @@ def written_causes(space: str) -> dict[str, str]:
     for body in kube.get("leaderleases", "-n", space):
         for condition in body.get("status", {}).get("conditions", ()):
             if condition["type"] == "LeaderElected":
-                cause = cause_in(condition["message"])
+                cause = cause_in(lease_status(body))
                 found[body["metadata"]["name"]] = "Held" if condition["status"] == "True" else cause and cause.reason
     return found
 

@@ -9,7 +9,6 @@ import pytest
 import yaml
 
 from leaderlease.client.blocking.client import Client
-from leaderlease.controller.kube.lists import UNREADABLE
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer
 from support.mirror import GROUP, QUORUM, SERVICE, World, declared, holder, series, start
@@ -74,9 +73,11 @@ def tenants(api: ApiServer, replicas: list[Replica], tmp_path: Path, namespace: 
 
 
 def reported(api: ApiServer) -> str:
-    """Return the message of the ``UNREADABLE`` condition, or an empty string if it is not set."""
+    """Return the message of the ``NamespacesUnreadable`` condition, or an empty string if it is not set."""
     conditions = (api.get(f"{GROUP}/leaderquorums/{QUORUM}").get("status") or {}).get("conditions") or ()
-    return next((one["message"] for one in conditions if one["type"] == UNREADABLE and one["status"] == "True"), "")
+    return next(
+        (one["message"] for one in conditions if one["type"] == "NamespacesUnreadable" and one["status"] == "True"), ""
+    )
 
 
 @contextlib.contextmanager
@@ -165,7 +166,7 @@ def test_operator_is_ready_even_if_it_cannot_read_any_namespace(tenants: Tenants
     tenants.start(tenants.preview)
     until("reported", lambda: tenants.preview.namespace in reported(api))
     events = api.request("GET", "/apis/events.k8s.io/v1/namespaces/default/events")["items"]
-    assert [one["reason"] for one in events if tenants.preview.namespace in one["note"]] == [UNREADABLE]
+    assert [one["reason"] for one in events if tenants.preview.namespace in one["note"]] == ["NamespacesUnreadable"]
 
 
 @pytest.mark.slow

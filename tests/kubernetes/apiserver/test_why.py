@@ -22,6 +22,7 @@ import pytest
 from leaderlease import blocking
 from leaderlease.cli.connection import Connection
 from leaderlease.controller.injection.inject import inject
+from leaderlease.controller.kube.lease_status import lease_status
 from leaderlease.controller.leases.facts import cause_in
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.plugin.kubectl import Kubectl
@@ -88,9 +89,10 @@ class Readers:
 
     def written(self) -> tuple[str, str]:
         """Return the cause and the message of the condition ``LeaderElected``."""
-        conditions = self.app.world.status().get("conditions", ())
+        status = self.app.world.status()
+        conditions = status.get("conditions", ())
         found = next((one for one in conditions if one["type"] == "LeaderElected"), {"status": "", "message": ""})
-        cause = cause_in(found["message"])
+        cause = cause_in(lease_status({"status": status}))
         return "Held" if found["status"] == "True" else cause.reason if cause else "", found["message"]
 
     def answers(self) -> list[dict[str, Any]]:

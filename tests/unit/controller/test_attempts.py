@@ -3,6 +3,7 @@
 from leaderlease.controller import attempts
 from leaderlease.controller.actions import Apply, Evict, Label, PatchStatus, Post
 from leaderlease.controller.attempts import after_conflict, after_failure, after_success, is_due
+from leaderlease.controller.kube.conditions import Reason
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE
 from support.observations import pod
 
@@ -22,7 +23,7 @@ def test_retry_delay_doubles_up_to_a_limit() -> None:
     """A write that is always rejected costs four requests per minute."""
     known, pauses = None, []
     for _ in range(9):
-        known = after_failure(known, mirror("a"), 100.0, attempts.REFUSED, "no")
+        known = after_failure(known, mirror("a"), 100.0, Reason.REFUSED, "no")
         pauses.append(known.due_s - 100.0)
     assert pauses == [0.25, 0.5, 1, 2, 4, 8, 15, 15, 15]
     assert not is_due(known, mirror("a"), 114.9)
@@ -31,10 +32,10 @@ def test_retry_delay_doubles_up_to_a_limit() -> None:
 
 def test_failed_write_is_retried_immediately_only_if_its_content_has_changed() -> None:
     """A different resource version or timestamp does not count as changed content."""
-    known = after_failure(None, mirror("a"), 0.0, attempts.REFUSED, "no")
+    known = after_failure(None, mirror("a"), 0.0, Reason.REFUSED, "no")
     assert is_due(known, mirror("b"), 0.0)
     assert not is_due(known, mirror("a", "2"), 0.0)
-    assert not is_due(after_failure(None, status("1"), 0.0, attempts.REFUSED, "no"), status("2"), 0.0)
+    assert not is_due(after_failure(None, status("1"), 0.0, Reason.REFUSED, "no"), status("2"), 0.0)
 
 
 def test_repeatedly_reverted_write_counts_as_failed() -> None:
@@ -43,7 +44,7 @@ def test_repeatedly_reverted_write_counts_as_failed() -> None:
     for holder in "aaaab":
         known = after_success(known, mirror(holder), 0.0)
         reasons.append(known.reason)
-    assert reasons == ["", "", "", attempts.UNDONE, attempts.UNDONE]
+    assert reasons == ["", "", "", Reason.CHANGED_BY_ANOTHER, Reason.CHANGED_BY_ANOTHER]
     assert not is_due(known, mirror("b"), 0.4)
     assert after_success(known, mirror("b"), 0.5 + attempts.CALM_S).reason == ""
 
@@ -64,7 +65,7 @@ def test_conflict_is_reported_only_if_it_keeps_happening() -> None:
         known = after_conflict(known, status("1"), 0.0, "modified")
         assert (known.reason, is_due(known, status("1"), 0.0)) == ("", True)
     known = after_conflict(known, status("1"), 0.0, "modified")
-    assert (known.reason, is_due(known, status("1"), 0.0)) == (attempts.UNDONE, False)
+    assert (known.reason, is_due(known, status("1"), 0.0)) == (Reason.CHANGED_BY_ANOTHER, False)
 
 
 def test_same_event_or_role_label_is_not_written_twice() -> None:

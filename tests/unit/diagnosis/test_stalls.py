@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.client.core.balance import view_of
-from leaderlease.controller.kube.conditions import find
 from leaderlease.controller.leases.facts import cause_in
 from leaderlease.controller.leases.shard_plan import ownership_of
 from leaderlease.diagnosis.explanation import Leader
@@ -109,7 +108,7 @@ def test_leaderlease_has_the_trouble_and_why_repeats_it_without_the_nodes(
     seen = observed(spec={"shards": 4}, ownership=ownership_of(view_of(4, parts), stall))
     assert (status(seen)["cause"], condition(seen, "FullyOwned")) == (cause, ("False", reason))
     assert (condition(seen, "Ready")[0], plan(done(seen))) == ("True", [])
-    reported = cause_in(find(status(seen), "FullyOwned")["message"])
+    reported = cause_in(done(seen).status)
     copied = explained(lease=replace(SHARDS, is_copy=True), parts=Parts({Leader("alice"): 4}), reported=reported)
     assert (copied.reason, copied.message.count(stall.message)) == (cause, 1)
     assert explained(lease=SHARDS, parts=Parts({Leader("alice"): 4}), reported=reported).reason == "Healthy"

@@ -1,14 +1,12 @@
 """The manual explains every condition, reason and Event that the operator can write, and every cause of a node."""
 
 import ast
-import importlib
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
 from leaderlease import controller
-from leaderlease.controller import attempts
-from leaderlease.controller.kube.conditions import OWN_TYPES
+from leaderlease.controller.kube.conditions import ConditionType, Reason
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.errors import CauseCode
 from support.manual import DOCS
@@ -20,49 +18,29 @@ OTHER_REASONS = {"Invalid", "Unknown"}
 """These belong to a refusal of the webhook, and to ``status.history``."""
 
 
-def reason_expressions(tree: ast.AST) -> Iterator[ast.expr]:
-    """Yield what the code uses as the type of a condition, or as a reason."""
+def event_reasons(tree: ast.AST) -> Iterator[object]:
+    """Yield the constants that the code names ``reason``. The reasons of Events have no enum."""
     for node in ast.walk(tree):
         match node:
-            case ast.Call(func=ast.Name("Condition"), args=[kind, _, reason, *_]):
-                yield from (kind, reason)
-            case ast.keyword(arg="reason", value=value) | ast.Assign(targets=[ast.Name("reason")], value=value):
+            case ast.keyword(arg="reason", value=ast.Constant(value)):
                 yield value
-            case ast.Assign(targets=[ast.Tuple([ast.Name("reason"), *_])], value=ast.Tuple([value, *_])):
+            case ast.Assign(targets=[ast.Tuple([ast.Name("reason"), *_])], value=ast.Tuple([ast.Constant(value), *_])):
                 yield value
-            case ast.FunctionDef(name="_reason"):
-                yield from (one.value for one in ast.walk(node) if isinstance(one, ast.Return) and one.value)
-
-
-def codes_in(expression: ast.expr, constants: dict[str, object]) -> Iterator[object]:
-    match expression:
-        case ast.Constant(value):
-            yield value
-        case ast.Name(name):
-            yield constants.get(name)
-        case ast.IfExp(body=first, orelse=second):
-            yield from (*codes_in(first, constants), *codes_in(second, constants))
-
-
-def written_by_the_operator() -> set[str]:
-    found: list[object] = [*OWN_TYPES, *(reason.value for reason in SealReason)]
-    found += [attempts.REFUSED, attempts.CHANGED, attempts.UNDONE, attempts.NO_ANSWER]
-    package = Path(controller.__file__).parent
-    for file in package.rglob("*.py"):
-        if expressions := list(reason_expressions(ast.parse(file.read_text()))):
-            module = importlib.import_module(".".join(file.relative_to(package.parents[1]).with_suffix("").parts))
-            found += (code for expression in expressions for code in codes_in(expression, vars(module)))
-    return {code for code in found if isinstance(code, str) and CODE.fullmatch(code)} - OTHER_REASONS
 
 
 def quoted(*pages: str) -> set[str]:
     return {word for page in pages for word in re.findall(r"`(\w+)`", (DOCS / page).read_text())}
 
 
-def test_manual_explains_every_condition_reason_and_event_of_the_operator() -> None:
-    written = written_by_the_operator()
-    assert {"Impaired", "LinkBroken", "LeaderStepDown", "QuorumGivenUp", "NoLeader", "Starting"} <= written
-    assert written - quoted(*PAGES) == set()
+def test_manual_explains_every_condition_and_reason_of_the_operator() -> None:
+    assert {*ConditionType, *Reason, *SealReason} - quoted(*PAGES) == set()
+
+
+def test_manual_explains_every_event_of_the_operator() -> None:
+    trees = (ast.parse(file.read_text()) for file in Path(controller.__file__).parent.rglob("*.py"))
+    written = {code for tree in trees for code in event_reasons(tree) if CODE.fullmatch(str(code))}
+    assert {"LeaderStepDown", "QuorumGivenUp", "SealRestored"} <= written
+    assert written - OTHER_REASONS - quoted(*PAGES) == set()
 
 
 def test_manual_explains_every_cause_that_a_node_or_client_reports() -> None:

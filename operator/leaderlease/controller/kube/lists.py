@@ -22,7 +22,7 @@ from typing import Any, Final, Protocol
 from leaderlease.backoff import doubled
 from leaderlease.controller.kube.apiserver import FORBIDDEN, NOT_FOUND, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import WATCHED, Cache
-from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType, Reason
 from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import (
     CHILDREN,
@@ -60,7 +60,6 @@ A few failures are tolerated, because an API server briefly rejects requests dur
 """
 NAMES_MAX: Final = 6
 """Maximum number of namespaces named in the ``NamespacesUnreadable`` condition."""
-UNREADABLE: Final = "NamespacesUnreadable"
 
 logger = logging.getLogger("leaderlease.operator.lists")
 
@@ -86,7 +85,7 @@ def unreadable_condition(refusals: Mapping[str, str]) -> Condition | None:
         f"LeaderLeases in {', '.join(names[:NAMES_MAX])}{more} are not served: create the namespace and the operator's "
         f"Role in it (helm upgrade), or remove it from operator.watchNamespaces: {refusal}"
     )
-    return Condition(UNREADABLE, TRUE, "ListFailed", message)
+    return Condition(ConditionType.NAMESPACES_UNREADABLE, TRUE, Reason.LIST_FAILED, message)
 
 
 class _Scope:
@@ -162,7 +161,8 @@ class Lists:
         if "" not in self._namespaces and namespace not in self._namespaces:
             return f"the operator does not watch namespace {namespace}: add it to operator.watchNamespaces"
         if namespace in self._refusals:
-            return f"the operator cannot read namespace {namespace}: see the condition {UNREADABLE} of the LeaderQuorum"
+            condition = ConditionType.NAMESPACES_UNREADABLE
+            return f"the operator cannot read namespace {namespace}: see the condition {condition} of the LeaderQuorum"
         return ""
 
     def problem(self) -> Condition | None:

@@ -32,7 +32,7 @@ from kubernetes.aio import client
 
 from leaderlease.controller.kube.apiserver import connection_problem, items_of, message_of, tls_context
 from leaderlease.controller.kube.cache import WATCHED
-from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType, Reason
 from leaderlease.controller.kube.lists import REFUSAL_CHARS_MAX, Lists, backoff_s
 from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.controller.kube.resource import API_VERSION, GROUP, LEADER_LEASE, LEADER_QUORUM, Json, Kind
@@ -128,7 +128,7 @@ class Watches:
         more = f" and {len(self._refusals) - 1} more" if len(self._refusals) > 1 else ""
         why = self._refusals[watch][:REFUSAL_CHARS_MAX]
         message = f"changes are noticed late, because the operator cannot watch {_name(watch)}{more}: {why}"
-        return Condition("WatchesRefused", TRUE, "WatchFailed", message)
+        return Condition(ConditionType.WATCHES_REFUSED, TRUE, Reason.WATCH_FAILED, message)
 
     async def supervise(
         self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType

@@ -6,7 +6,7 @@ from typing import Final
 
 from leaderlease.controller.actions import Delete, PatchStatus, Post
 from leaderlease.controller.attempts import DECLARATION, READ, Failure
-from leaderlease.controller.kube.conditions import TRUE, WRITE_FAILED, Condition
+from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType
 from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.resource import ENDPOINT_SLICE, EVENT, POD, SERVICE, Json
 
@@ -38,14 +38,14 @@ def failed_condition(failures: Iterable[Failure]) -> Condition | None:
     quotes = [_describe_failure(one) for one in quoted[:QUOTES_MAX]]
     if len(quoted) > QUOTES_MAX:
         quotes.append(f"and {len(quoted) - QUOTES_MAX} more, which are in the operator's log")
-    return Condition(WRITE_FAILED, TRUE, quoted[0].reason, "; ".join(quotes))
+    return Condition(ConditionType.WRITE_FAILED, TRUE, quoted[0].reason, "; ".join(quotes))
 
 
 def failed_event(body: Json, note: str, key: str, now: str) -> Post:
     """Return an action that posts a ``WriteFailed`` warning Event about the object ``body``."""
     # Derive the Event's name from the object's version, so that a retry uses the same name.
     key = f"{body['metadata'].get('resourceVersion', '0')}.{key}"
-    return Post(event(body, reason=WRITE_FAILED, action="Write", note=note, key=key, now=now, kind="Warning"))
+    return Post(event(body, reason="WriteFailed", action="Write", note=note, key=key, now=now, kind="Warning"))
 
 
 def refused_status_events(body: Json, failures: Iterable[Failure], now: str) -> Iterator[Post]:

@@ -13,11 +13,12 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.attempts import NO_ANSWER, READ, REFUSED, Failure, Target
+from leaderlease.controller.attempts import READ, Failure, Target
 from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory
 from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.cache import Cache, Entry, Key
+from leaderlease.controller.kube.conditions import Reason
 from leaderlease.controller.kube.mirror import is_election
 from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import (
@@ -239,7 +240,7 @@ def _child_of_kind(wanted: dict[tuple[Kind, str], Child], kind: Kind) -> Child:
 
 def _failure_of_read(kind: Kind, namespace: str, name: str, error: ApiError) -> Failure:
     target = Target(READ, kind=kind.name, namespace=namespace, name=name)
-    return Failure(target, REFUSED if error.status else NO_ANSWER, str(error))
+    return Failure(target, Reason.REFUSED if error.status else Reason.NO_ANSWER, str(error))
 
 
 def _labels(body: Json) -> Json:

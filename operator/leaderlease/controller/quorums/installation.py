@@ -23,6 +23,7 @@ from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.conditions import Reason
 from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import LEADER_QUORUM, POD, STATEFUL_SET, Json
@@ -46,7 +47,7 @@ from leaderlease.controller.quorums.nodes import (
 from leaderlease.controller.quorums.rebalance import is_calm
 from leaderlease.controller.quorums.rebalancer import Rebalancer
 from leaderlease.controller.quorums.recoverer import Recoverer
-from leaderlease.controller.quorums.recovery import DISKS_LOST, Plan
+from leaderlease.controller.quorums.recovery import Plan
 from leaderlease.controller.quorums.resize import (
     KEY_PEERS,
     ResizeStep,
@@ -186,7 +187,7 @@ class Installation:
             await self._recoverer.check(objects, watcher, body, nodes)
         finally:
             if (plan := self._recoverer.plan) != before and plan is not None:
-                watcher.note_lost(plan.reason == DISKS_LOST)
+                watcher.note_lost(plan.reason == Reason.DISKS_LOST)
                 self.queue.add(QueueKey.quorum(self._quorum))
 
     def _show(self, nodes: NodeSet | None, restart: Restart) -> None:

@@ -9,21 +9,32 @@
 import zlib
 from collections.abc import Iterator, Sequence
 
+import msgspec
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
 from leaderlease.controller.connections.quorum_view import QuorumView
-from leaderlease.controller.kube.conditions import FALSE, TRUE, UNKNOWN, Condition, find, is_same_status, merge
+from leaderlease.controller.kube.conditions import (
+    FALSE,
+    TRUE,
+    UNKNOWN,
+    Condition,
+    ConditionType,
+    Reason,
+    Status,
+    find,
+    is_same_status,
+    merge,
+)
 from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.resource import LEADER_QUORUM, Json
 from leaderlease.controller.kube.specs import QuorumSpec
+from leaderlease.controller.kube.status import read_status
 from leaderlease.controller.quorums.member_status import member_entries, member_events
 from leaderlease.controller.quorums.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
 from leaderlease.controller.quorums.recovery import (
     ANNOTATION_GIVE_UP,
     ANNOTATION_LOCKS_ENDED,
-    DISKS_LOST,
-    NEW_ERA,
     Plan,
     annotate_command,
     disks_lost,
@@ -31,22 +42,11 @@ from leaderlease.controller.quorums.recovery import (
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.wire.tolerance import outlook, warnings_of
 
-AVAILABLE = "Available"
-MEMBERSHIP_SETTLED = "MembershipSettled"
-UNKNOWN_MEMBER = "UnknownMember"
-ACCEPTOR_AMNESIA = "AcceptorAmnesia"
-"""The former name of the ``UNKNOWN_MEMBER`` condition, still published for backward compatibility."""
-SPREAD = "Spread"
-NODES_UPDATED = "NodesUpdated"
-NODE_FAILING = "NodeFailing"
-IMPAIRED = "Impaired"
-DISK_LOST = "DiskLost"
-STARTING = "Starting"
-"""Condition reason for a quorum that has never been available. No QuorumLost or QuorumRestored Event is posted."""
 SILENT = "no node answers"
-GIVE_UP_REFUSED = "GiveUpRefused"
-LOCKS_WAITING = "LocksWaiting"
-_RECOVERY_PROGRESS = {DISKS_LOST: "disks lost: see kubectl describe", NEW_ERA: "beginning a new era"}
+_RECOVERY_PROGRESS: dict[str, str] = {
+    Reason.DISKS_LOST: "disks lost: see kubectl describe",
+    Reason.NEW_ERA: "beginning a new era",
+}
 
 
 def plan_quorum(
@@ -86,7 +86,9 @@ def plan_quorum(
         status["progress"] = progress
     if access := (nodes.access if nodes is not None else None) or old.get("access"):
         status["access"] = access
-    status["conditions"] = merge(old.get("conditions") or [], [*conditions, *problems], generation, now)
+    status["conditions"] = msgspec.to_builtins(
+        merge(read_status(body, Status), [*conditions, *problems], generation, now)
+    )
     if is_same_status(status, old, ignored="ballotHighest"):  # it rises with every election
         return []
     return [
@@ -103,16 +105,20 @@ def _change_events(body: Json, status: Json, now: str) -> Iterator[Post]:
     def post(reason: str, condition: Json, *, key: str, kind: str = "Warning") -> Post:
         return Post(event(body, reason=reason, action="Watch", note=condition["message"], key=key, now=now, kind=kind))
 
-    before, after = find(old, AVAILABLE), find(status, AVAILABLE)
+    before, after = find(old, ConditionType.AVAILABLE), find(status, ConditionType.AVAILABLE)
     if before.get("status") == TRUE and after["status"] != TRUE:
         yield post("QuorumLost", after, key=f"{_transition_key(before)}.lost")
-    elif before.get("reason", STARTING) != STARTING and before["status"] != TRUE and after["status"] == TRUE:
+    elif (
+        before.get("reason", Reason.STARTING) != Reason.STARTING
+        and before["status"] != TRUE
+        and after["status"] == TRUE
+    ):
         yield post("QuorumRestored", after, key=f"{_transition_key(before)}.restored", kind="Normal")
-    before, after = find(old, ACCEPTOR_AMNESIA), find(status, UNKNOWN_MEMBER)
+    before, after = find(old, ConditionType.ACCEPTOR_AMNESIA), find(status, ConditionType.UNKNOWN_MEMBER)
     if before.get("status") != TRUE and after["status"] == TRUE:
         yield post("MemberLost", after, key=f"{_transition_key(before) or 'first'}.member")
     yield from map(Post, member_events(body, status, now))
-    before, after = find(old, SPREAD), find(status, SPREAD)
+    before, after = find(old, ConditionType.SPREAD), find(status, ConditionType.SPREAD)
     if before.get("status") != FALSE and after.get("status") == FALSE:
         yield post("SharedHost", after, key=f"{_transition_key(before) or 'first'}.host")
 
@@ -128,14 +134,22 @@ def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iter
             # The name of the Event contains the version of the status, so a second try has the same name.
             key = f"{body['metadata']['resourceVersion']}.{zlib.crc32(problem.type.encode()):08x}"
             yield Post(
-                event(body, reason=problem.type, action="Watch", note=problem.message, key=key, now=now, kind="Warning")
+                event(
+                    body,
+                    reason=str(problem.type),
+                    action="Watch",
+                    note=problem.message,
+                    key=key,
+                    now=now,
+                    kind="Warning",
+                )
             )
 
 
 def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
     """Return the NodeFailing condition if any pod cannot run. Lost disks are reported by a separate condition."""
     if nodes is None:
-        return [_copy_condition(before)] if (before := find(old, NODE_FAILING)) else []
+        return [_copy_condition(before)] if (before := find(old, ConditionType.NODE_FAILING)) else []
     pods = [pod for pod in nodes.pods if pod.trouble and not pod.is_terminating]
     if names := ", ".join(pod.name for pod in pods if pod.is_unwritable):
         command = f"kubectl -n {nodes.namespace} patch statefulset {nodes.name} --patch-file manifests/fix-owner.yaml"
@@ -145,8 +159,12 @@ def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
                 "--set node.persistence.fixOwner=true"
             )
         message = f"{names}: Permission denied on the volume, which probably ignores fsGroup. To fix it: {command}"
-        return [Condition(NODE_FAILING, TRUE, "VolumeNotWritable", message)]
-    return [Condition(NODE_FAILING, TRUE, "CannotRun", "; ".join(map(why_not_ready, pods)))] if pods else []
+        return [Condition(ConditionType.NODE_FAILING, TRUE, Reason.VOLUME_NOT_WRITABLE, message)]
+    return (
+        [Condition(ConditionType.NODE_FAILING, TRUE, Reason.CANNOT_RUN, "; ".join(map(why_not_ready, pods)))]
+        if pods
+        else []
+    )
 
 
 def _impaired(view: QuorumView) -> list[Condition]:
@@ -155,7 +173,14 @@ def _impaired(view: QuorumView) -> list[Condition]:
     causes = warnings_of(found)
     if not view.is_available or not causes:
         return []
-    return [Condition(IMPAIRED, TRUE, "DiskStalled" if found.stalled else "LinkBroken", "; ".join(causes))]
+    return [
+        Condition(
+            ConditionType.IMPAIRED,
+            TRUE,
+            Reason.DISK_STALLED if found.stalled else Reason.LINK_BROKEN,
+            "; ".join(causes),
+        )
+    ]
 
 
 def _refused(old: Json, recovery: Plan | None) -> list[Condition]:
@@ -164,21 +189,23 @@ def _refused(old: Json, recovery: Plan | None) -> list[Condition]:
     The corresponding Event is posted separately, when the annotation is evaluated.
     """
     if recovery is None:
-        return [_copy_condition(before)] if (before := find(old, GIVE_UP_REFUSED)) else []
-    return [Condition(GIVE_UP_REFUSED, TRUE, "Refused", recovery.refusal)] if recovery.refusal else []
+        return [_copy_condition(before)] if (before := find(old, ConditionType.GIVE_UP_REFUSED)) else []
+    return (
+        [Condition(ConditionType.GIVE_UP_REFUSED, TRUE, Reason.REFUSED, recovery.refusal)] if recovery.refusal else []
+    )
 
 
 def _locks_waiting(view: QuorumView, old: Json, name: str, recovery: Plan | None) -> list[Condition]:
     """Return the LocksWaiting condition if the quorum cannot yet grant permanent locks after a recovery (F8)."""
     if not view.is_available:
-        return [_copy_condition(before)] if (before := find(old, LOCKS_WAITING)) else []
+        return [_copy_condition(before)] if (before := find(old, ConditionType.LOCKS_WAITING)) else []
     if not view.locks_wait or (recovery is not None and recovery.confirms == view.era):
         return []
     message = (
         f"era {view.era} grants no permanent lock, because holders from before it may still work. Other leases do not "
         f"wait. When these holders have stopped: {annotate_command(name, ANNOTATION_LOCKS_ENDED, view.era)}"
     )
-    return [Condition(LOCKS_WAITING, TRUE, "NotConfirmed", message)]
+    return [Condition(ConditionType.LOCKS_WAITING, TRUE, Reason.NOT_CONFIRMED, message)]
 
 
 def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) -> tuple[Json, list[Condition]]:
@@ -186,18 +213,27 @@ def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) 
 
     Without a majority, the Spread and NodesUpdated conditions keep their previous values.
     """
-    before = {kind: find(old, kind) for kind in (ACCEPTOR_AMNESIA, SPREAD, NODES_UPDATED)}
+    before = {
+        kind: find(old, kind)
+        for kind in (ConditionType.ACCEPTOR_AMNESIA, ConditionType.SPREAD, ConditionType.NODES_UPDATED)
+    }
     unknown = _unknown_member(view, nodes)
-    if nodes is None and before[ACCEPTOR_AMNESIA].get("reason") == DISK_LOST:
-        unknown = _copy_condition(before[ACCEPTOR_AMNESIA])
-    members = [replace(unknown, type=kind) for kind in (UNKNOWN_MEMBER, ACCEPTOR_AMNESIA)]
+    if nodes is None and before[ConditionType.ACCEPTOR_AMNESIA].get("reason") == Reason.DISK_LOST:
+        unknown = _copy_condition(before[ConditionType.ACCEPTOR_AMNESIA])
+    members = [replace(unknown, type=kind) for kind in (ConditionType.UNKNOWN_MEMBER, ConditionType.ACCEPTOR_AMNESIA)]
     if nodes is None or not view.is_available:
-        kept = [_copy_condition(before[kind]) for kind in (SPREAD, NODES_UPDATED) if before[kind]]
+        kept = [
+            _copy_condition(before[kind])
+            for kind in (ConditionType.SPREAD, ConditionType.NODES_UPDATED)
+            if before[kind]
+        ]
         numbers = {key: old[key] if view.is_available else 0 for key in ("failuresTolerated",) if key in old}
         return numbers, [*members, *kept]
     conditions = [*members, _spread(nodes)]
     if nodes.update_from is not None:
-        conditions.append(_updated(nodes, restart, was_updating=before[NODES_UPDATED].get("status") == FALSE))
+        conditions.append(
+            _updated(nodes, restart, was_updating=before[ConditionType.NODES_UPDATED].get("status") == FALSE)
+        )
     return {"failuresTolerated": failures_tolerated(nodes, view)}, conditions
 
 
@@ -208,12 +244,14 @@ def _copy_condition(condition: Json) -> Condition:
 def _spread(nodes: NodeSet) -> Condition:
     host, names = crowded(nodes)
     if not names:
-        return Condition(SPREAD, TRUE, "HostEach", "each node runs on a different host")
+        return Condition(ConditionType.SPREAD, TRUE, Reason.HOST_EACH, "each node runs on a different host")
     advice = f"as soon as another host has room, delete pod {names[-1]}"
     if nodes.is_rebalanced:
         advice = nodes.rebalance_note or "the operator looks for a free host when all nodes are healthy and updated"
     message = f"{', '.join(names)} are on host {host} and fail with it: {advice}"
-    return Condition(SPREAD, FALSE, "SharedHost", f"{message} (see `leaderlease help LeaderLeaseSharedHost`)")
+    return Condition(
+        ConditionType.SPREAD, FALSE, Reason.SHARED_HOST, f"{message} (see `leaderlease help LeaderLeaseSharedHost`)"
+    )
 
 
 def _updated(nodes: NodeSet, restart: Restart, *, was_updating: bool = False) -> Condition:
@@ -221,12 +259,14 @@ def _updated(nodes: NodeSet, restart: Restart, *, was_updating: bool = False) ->
     if nodes.old:
         names = ", ".join(pod.name for pod in nodes.old)
         message = f"{names} must restart, but {restart.why}" if restart.why else f"{names} must restart, one at a time"
-        return Condition(NODES_UPDATED, FALSE, "Waiting" if restart.is_stuck else "Updating", message)
+        return Condition(
+            ConditionType.NODES_UPDATED, FALSE, Reason.WAITING if restart.is_stuck else Reason.UPDATING, message
+        )
     unready = [pod for pod in nodes.pods if pod.revision == nodes.revision and not pod.ready_s and not pod.is_disk_lost]
     if was_updating and (unready or len(nodes.pods) < nodes.replicas):
         why = why_not_ready(unready[-1]) if unready else "a pod is being replaced"
-        return Condition(NODES_UPDATED, FALSE, "Updating", why)
-    return Condition(NODES_UPDATED, TRUE, "AsWanted", "every node runs the current template")
+        return Condition(ConditionType.NODES_UPDATED, FALSE, Reason.UPDATING, why)
+    return Condition(ConditionType.NODES_UPDATED, TRUE, Reason.AS_WANTED, "every node runs the current template")
 
 
 def _member_fields(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, old: Json, now: str) -> Json:
@@ -248,25 +288,34 @@ def _member_fields(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, ol
 
 def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) -> Condition:
     if not view.is_available and recovery is not None and recovery.reason:
-        return Condition(AVAILABLE, FALSE, recovery.reason, recovery.message)
+        return Condition(ConditionType.AVAILABLE, FALSE, recovery.reason, recovery.message)
     if view.is_lost or (not view.is_available and 2 * len(_replaced(view)) >= view.total > 0):
         command = annotate_command(name, ANNOTATION_GIVE_UP, old.get("clusterUID", view.cluster))
-        return Condition(AVAILABLE, FALSE, DISKS_LOST, disks_lost(command if recovery is None else recovery.command))
-    before = find(old, AVAILABLE)
-    is_new = before.get("reason", STARTING) == STARTING
+        return Condition(
+            ConditionType.AVAILABLE,
+            FALSE,
+            Reason.DISKS_LOST,
+            disks_lost(command if recovery is None else recovery.command),
+        )
+    before = find(old, ConditionType.AVAILABLE)
+    is_new = before.get("reason", Reason.STARTING) == Reason.STARTING
     if view.awaits_era and not is_new:
-        return Condition(AVAILABLE, FALSE, NEW_ERA, "the nodes wait to begin an era; their logs say for what")
+        return Condition(
+            ConditionType.AVAILABLE, FALSE, Reason.NEW_ERA, "the nodes wait to begin an era; their logs say for what"
+        )
     if not view.is_known:
-        reason = STARTING if is_new else "Unreachable"
+        reason = Reason.STARTING if is_new else Reason.UNREACHABLE
         # Keep the first message. The error varies between attempts, and is in the log.
         is_told = before.get("reason") == reason and before["message"].startswith(SILENT)
-        return Condition(AVAILABLE, FALSE, reason, before["message"] if is_told else f"{SILENT}: {view.error}")
+        return Condition(
+            ConditionType.AVAILABLE, FALSE, reason, before["message"] if is_told else f"{SILENT}: {view.error}"
+        )
     down = f". No node reaches {', '.join(view.tolerance.down)}" if view.tolerance.down else ""
     if not view.is_available:
         message = f"{view.healthy} of {view.total} nodes answer: no lease is granted or renewed until more do{down}"
-        return Condition(AVAILABLE, FALSE, STARTING if is_new else "NoMajority", message)
+        return Condition(ConditionType.AVAILABLE, FALSE, Reason.STARTING if is_new else Reason.NO_MAJORITY, message)
     message = f"{view.healthy} of {view.total} nodes work together; {outlook(view.healthy, view.total)}{down}"
-    return Condition(AVAILABLE, TRUE, "MajorityAnswers", message)
+    return Condition(ConditionType.AVAILABLE, TRUE, Reason.MAJORITY_ANSWERS, message)
 
 
 def _replaced(view: QuorumView) -> list[str]:
@@ -286,20 +335,24 @@ def _describe_replacements(view: QuorumView) -> str:
 
 def _settled_condition(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, progress: str) -> Condition:
     if not view.is_known:
-        return Condition(MEMBERSHIP_SETTLED, UNKNOWN, "Unreachable", SILENT)
+        return Condition(ConditionType.MEMBERSHIP_SETTLED, UNKNOWN, Reason.UNREACHABLE, SILENT)
     if spec.cluster_uid and view.cluster != cluster_of(spec.cluster_uid, view.era):
         message = f"the nodes belong to cluster {view.cluster}, but clusterUID is {spec.cluster_uid}: check endpoints"
-        return Condition(MEMBERSHIP_SETTLED, FALSE, "WrongCluster", message)
+        return Condition(ConditionType.MEMBERSHIP_SETTLED, FALSE, Reason.WRONG_CLUSTER, message)
     if view.total != spec.replicas:
         message = f"{view.total} members, but spec.replicas is {spec.replicas}"
-        return Condition(MEMBERSHIP_SETTLED, FALSE, "Resizing", f"{message}: {progress}" if progress else message)
+        return Condition(
+            ConditionType.MEMBERSHIP_SETTLED, FALSE, Reason.RESIZING, f"{message}: {progress}" if progress else message
+        )
     if _describe_replacements(view):
-        return Condition(MEMBERSHIP_SETTLED, FALSE, "Replacing", progress)
+        return Condition(ConditionType.MEMBERSHIP_SETTLED, FALSE, Reason.REPLACING, progress)
     if nodes is not None and view.total != nodes.replicas:
         advice = "the operator corrects that" if nodes.is_resizable else f"scale it to {view.total} again"
         message = f"StatefulSet {nodes.name} has {nodes.replicas} replicas for {view.total} members: {advice}"
-        return Condition(MEMBERSHIP_SETTLED, FALSE, "Scaled", message)
-    return Condition(MEMBERSHIP_SETTLED, TRUE, "AsWanted", f"{view.total} members under epoch {view.epoch}")
+        return Condition(ConditionType.MEMBERSHIP_SETTLED, FALSE, Reason.SCALED, message)
+    return Condition(
+        ConditionType.MEMBERSHIP_SETTLED, TRUE, Reason.AS_WANTED, f"{view.total} members under epoch {view.epoch}"
+    )
 
 
 def _unknown_member(view: QuorumView, nodes: NodeSet | None) -> Condition:
@@ -309,11 +362,11 @@ def _unknown_member(view: QuorumView, nodes: NodeSet | None) -> Condition:
             f"{', '.join(lost)}: the disk does not belong to a member, so the node can never vote. Delete its claim "
             "and its pod: with an empty disk it becomes a member again (see `leaderlease help disks`)"
         )
-        return Condition(UNKNOWN_MEMBER, TRUE, DISK_LOST, message)
+        return Condition(ConditionType.UNKNOWN_MEMBER, TRUE, Reason.DISK_LOST, message)
     if view.strangers:
         who = ", ".join(f"{endpoint} ({uid or 'a blank disk'})" for endpoint, uid in view.strangers)
         message = f"{who}: its disk does not belong to a member, so it does not vote (see `leaderlease help disks`)"
-        return Condition(UNKNOWN_MEMBER, TRUE, "ForeignDisk", message)
+        return Condition(ConditionType.UNKNOWN_MEMBER, TRUE, Reason.FOREIGN_DISK, message)
     if not view.is_known:
-        return Condition(UNKNOWN_MEMBER, UNKNOWN, "Unreachable", SILENT)
-    return Condition(UNKNOWN_MEMBER, FALSE, "NoneSeen", "every node that answers is a member")
+        return Condition(ConditionType.UNKNOWN_MEMBER, UNKNOWN, Reason.UNREACHABLE, SILENT)
+    return Condition(ConditionType.UNKNOWN_MEMBER, FALSE, Reason.NONE_SEEN, "every node that answers is a member")

@@ -15,11 +15,12 @@ Each recovery starts a new era, which is a new generation of the cluster.
 """
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.controller.kube.conditions import Reason
 from leaderlease.controller.kube.resource import GROUP
 from leaderlease.controller.quorums.record import (
     KEY_LOCKS_ENDED,
@@ -48,8 +49,6 @@ BARE: Final = "true"
 VERDICTS_MAX: Final = 32
 VALUE_CHARS_MAX: Final = 128
 """Maximum number of characters of a ``give-up`` value that are compared and stored."""
-DISKS_LOST: Final = "DisksLost"
-NEW_ERA: Final = "NewEra"
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,7 +74,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     verdict: GiveUpVerdict | None = None
     confirms: int | None = None
     unready_hosts: tuple[str, ...] = ()
-    reason: str = ""
+    reason: Reason | Literal[""] = ""
     message: str = ""
     command: str = ""
 
@@ -294,7 +293,9 @@ def disks_lost(command: str, names: Sequence[str] = ()) -> str:
     )
 
 
-def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command: str) -> tuple[str, str]:
+def _explain(
+    record: Record, site: Site, unready_hosts: tuple[str, ...], command: str
+) -> tuple[Reason | Literal[""], str]:
     """Return a condition reason and message that explain why the quorum has no majority.
 
     Both strings are empty if the cause is unknown.
@@ -302,7 +303,7 @@ def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command
     step = f"{command} (see `leaderlease help disks`)"
     if unready_hosts:
         hosts = ", ".join(host or "an unknown host" for host in unready_hosts)
-        return DISKS_LOST, (
+        return Reason.DISKS_LOST, (
             f"all disks are blank, and nodes of the earlier installation may still run on {hosts}, which the operator "
             f"does not see as Ready. If they have stopped: {step}"
         )
@@ -310,12 +311,15 @@ def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command
         is_blank = not any(one.has_data for one in site.answers.values()) and len(lost) < len(record.members)
         if is_blank and record.installation != site.installation and site.may_found:
             silent = ", ".join(one.name for one in record.members if one.name not in lost)
-            return NEW_ERA, f"a new era begins if the disks of {silent} are blank, too. If no answer comes: {step}"
-        return DISKS_LOST, disks_lost(command, lost)
+            return (
+                Reason.NEW_ERA,
+                f"a new era begins if the disks of {silent} are blank, too. If no answer comes: {step}",
+            )
+        return Reason.DISKS_LOST, disks_lost(command, lost)
     if record.is_founding and record.era:
         first = next((f" {name}: {one.reason}." for name, one in site.answers.items() if one.veto), "")
         silent = ", ".join(pod.name for pod in site.pods if pod.standing is None)
-        return NEW_ERA, (
+        return Reason.NEW_ERA, (
             f"era {record.era} begins when all nodes have restarted and waited {record.longest_grant_ms / 1_000:g} s, "
             f"the longest lease.{first}{f' No answer from {silent}.' if silent else ''} If it is stuck: {step}"
         )

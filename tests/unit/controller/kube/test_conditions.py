@@ -1,32 +1,11 @@
 """The operator replaces its own conditions in a status, and keeps those of other controllers."""
 
-import ast
-import importlib
-from collections.abc import Iterator
-from pathlib import Path
-
-from leaderlease import controller
-from leaderlease.controller.kube.conditions import OWN_TYPES, status_patch
+from leaderlease.controller.kube.conditions import Reason, is_same_status, status_patch
+from leaderlease.diagnosis.causes import STALLS
 
 
-def types_in_the_source() -> Iterator[str]:
-    """Yield the type of each ``Condition`` that the source builds from a constant."""
-    package = Path(controller.__file__).parent
-    for file in package.rglob("*.py"):
-        module = ".".join(file.relative_to(package.parents[1]).with_suffix("").parts)
-        for node in ast.walk(ast.parse(file.read_text())):
-            match node:
-                case ast.Call(func=ast.Name("Condition"), args=[ast.Constant(str(kind)), *_]):
-                    yield kind
-                case ast.Call(func=ast.Name("Condition"), args=[ast.Name(name), *_]) if name.isupper():
-                    yield getattr(importlib.import_module(module), name)
-
-
-def test_every_condition_that_the_operator_writes_counts_as_its_own() -> None:
-    """Any other would never be removed, and would be written twice, which the API server refuses."""
-    written = set(types_in_the_source())
-    assert {"Ready", "Impaired", "WatchesRefused"} <= written
-    assert written - OWN_TYPES == set()
+def test_every_stall_of_an_owner_is_a_reason() -> None:
+    assert set(STALLS) <= set(Reason)
 
 
 def test_impaired_condition_is_replaced_and_removed_beside_that_of_another_controller() -> None:
@@ -38,3 +17,17 @@ def test_impaired_condition_is_replaced_and_removed_beside_that_of_another_contr
     old = {"conditions": [stalled, other]}
     assert status_patch({"conditions": [broken]}, old) == {"conditions": [broken, other]}
     assert status_patch({"conditions": []}, old) == {"conditions": [other]}
+
+
+def test_condition_of_another_controller_is_kept_as_it_is_and_causes_no_write() -> None:
+    other = {"type": "Audited", "status": 1, "lastTransitionTime": "yesterday", "severity": "Info"}
+    old = {"conditions": [None, {"type": []}, other]}
+    assert is_same_status({"conditions": []}, old)
+    assert status_patch({"conditions": []}, old) == {"conditions": [other]}
+
+
+def test_field_of_another_release_is_removed() -> None:
+    new = {"holder": {"identity": "a"}, "conditions": []}
+    old = {**new, "holder": {"identity": "a", "zone": "b"}, "later": 1}
+    assert not is_same_status(new, old)
+    assert status_patch(new, old) == {**new, "holder": {"identity": "a", "zone": None}, "later": None}
