@@ -13,6 +13,8 @@ SERVED = "kube-system/controller"
 DURATION_MS = 16_000
 GRACE_MS = 2_000
 TERM = 7
+START_MS = 1_000_000.0
+START_UNIX_MS = 1_800_000_000_000.0
 CLOSED = Spec(DURATION_MS)
 OPEN = Spec(DURATION_MS, replaces=SERVED)
 
@@ -21,6 +23,7 @@ class Election:
     """One endpoint's state machine.
 
     Attributes:
+        jump_ms: How far the wall clock has been set forward.
         answers: The answer to each write that has one.
         last: The effects of the last step.
     """
@@ -30,7 +33,8 @@ class Election:
             lease="shop/billing", serve_as=SERVED, identity="pod", is_sealed=is_sealed, grace_ms=GRACE_MS, rho_ppm=500
         )
         self.state = State()
-        self.now_ms = 1_000_000.0
+        self.now_ms = START_MS
+        self.jump_ms = 0.0
         self.remaining_ms = validity_ms(DURATION_MS)
         self.trouble = ""
         self.answers: dict[int, Record | Refusal] = {}
@@ -40,7 +44,13 @@ class Election:
     @property
     def context(self) -> Context:
         """What the next step knows."""
-        return Context(settings=self.settings, now_ms=self.now_ms, remaining_ms=self.remaining_ms, trouble=self.trouble)
+        return Context(
+            settings=self.settings,
+            now_ms=self.now_ms,
+            unix_ms=START_UNIX_MS + self.now_ms - START_MS + self.jump_ms,
+            remaining_ms=self.remaining_ms,
+            trouble=self.trouble,
+        )
 
     def step(self, event: events.Event) -> tuple[effects.Effect, ...]:
         """Handle an event, and return its effects."""

@@ -160,7 +160,11 @@ class ElectionDriver:
         # This clock stops during a suspend, which can only delay a release.
         now_ms = time.monotonic() * 1_000
         return Context(
-            settings=self._settings, now_ms=now_ms, remaining_ms=self._remaining_ms(), trouble=self._trouble.reason
+            settings=self._settings,
+            now_ms=now_ms,
+            unix_ms=time.time() * 1_000,
+            remaining_ms=self._remaining_ms(),
+            trouble=self._trouble.reason,
         )
 
     def _remaining_ms(self) -> float:

@@ -53,13 +53,15 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         holder: If it is empty, the Lease is vacant, and both of its times are in the year 2000.
         term: The term, or 0 if it is unknown (L10).
-        held_ms: How long ago the claim was granted, or 0 if that is unknown.
+        acquired_unix_ms: ``acquireTime``. None stands for the time of the answer.
+        renewed_unix_ms: ``renewTime``. None stands for the time of the answer.
     """
 
     holder: str
     duration_s: int
     term: int
-    held_ms: float = 0.0
+    acquired_unix_ms: float | None = None
+    renewed_unix_ms: float | None = None
 
 
 class Refusal(msgspec.Struct, frozen=True):

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -74,6 +75,19 @@ def test_l1_one_of_two_pods_with_equal_identities_leads_until_it_releases(
     assert code_of(first.put("")) == (200, "")
     assert second.until_accepted("same", 15) == term + 1
     assert time.monotonic() - began >= 0.5
+
+
+def test_l9_holder_reads_the_same_lease_until_it_writes_again(endpoints: LeaseEndpoints, lease: str) -> None:
+    endpoint = endpoints.start("pod", lease)
+    endpoint.until_accepted("a")
+    before = datetime.now(UTC)
+    first = endpoint.until_answer((200, ""), "a").json
+    assert before <= datetime.fromisoformat(first["spec"]["renewTime"]) <= datetime.now(UTC)
+    assert endpoint.get() == endpoint.get() == first
+
+    second = endpoint.until_answer((200, ""), "a").json
+    assert second["spec"]["renewTime"] > first["spec"]["renewTime"]
+    assert second["spec"]["acquireTime"] == first["spec"]["acquireTime"]
 
 
 def test_l6_restarted_program_with_a_new_identity_waits_for_the_duration(

@@ -87,6 +87,7 @@ class Tap:
                 headers = {name: self.headers[name] for name in _FORWARDED if name in self.headers}
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
                 request = Request(self.command, self.path, headers, body)
+                self.close_connection = True  # without a reply, the elector would otherwise wait for its timeout
                 with contextlib.suppress(ConnectionError):  # either side may have been killed
                     reply = tap.answer(request)
                     tap.exchanges.append(Exchange(request, reply, time.monotonic()))

@@ -22,7 +22,8 @@ from support.relay import Relay
 from support.waiting import PATIENCE_S, until
 
 LEASE = "shop/billing"
-SERVED = "kube-system/billing.example.com"
+SERVED = "kube-system/billing-lock.example.com"
+"""Camel can use only a Lease with a hyphen in its name."""
 _MOUNT_ACCOUNT = (
     f"mount -t tmpfs none /var/run && mkdir -p {PATH_SERVICE_ACCOUNT} && "
     f'mount --bind "$0" {PATH_SERVICE_ACCOUNT} && exec "$@"'
@@ -168,9 +169,13 @@ class World:
     def tapped(self, times: Times) -> tuple[Pod, Tap]:
         """Declare the lease, and return a pod whose program will reach the endpoint through a tap."""
         self.declare(times)
-        pod = self.pod("a")
+        return self.tapped_pod("a")
+
+    def tapped_pod(self, name: str) -> tuple[Pod, Tap]:
+        """Start an endpoint whose program will reach it through a tap."""
+        pod = self.pod(name)
         tap = self.cleanup.enter_context(Tap(pod.endpoint.port))
-        pod.kubeconfig = kubeconfig(self._folder / "tapped", {"server": f"http://127.0.0.1:{tap.port}"}, {})
+        pod.kubeconfig = kubeconfig(self._folder / f"tapped-{name}", {"server": f"http://127.0.0.1:{tap.port}"}, {})
         return pod, tap
 
     def begin_new_era(self) -> None:

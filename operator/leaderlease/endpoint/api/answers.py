@@ -3,7 +3,7 @@
 Answers are JSON whatever the request accepts. client-go chooses its decoder by the answer's Content-Type.
 """
 
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Final
 
 from leaderlease.conventions.endpoint import Code
@@ -36,8 +36,8 @@ REASONS: Final = {
 def lease_response(record: Record, serve_as: str, now: datetime, *, agent: str = "") -> Response:
     """Return ``record`` as the Lease ``serve_as``. ``now`` is the time in UTC, and ``agent`` the User-Agent."""
     namespace, _, name = serve_as.partition("/")
-    renewed = now if record.holder else LONG_AGO
-    acquired = now - timedelta(milliseconds=record.held_ms) if record.holder else LONG_AGO
+    renewed = _moment(record.renewed_unix_ms, now) if record.holder else LONG_AGO
+    acquired = _moment(record.acquired_unix_ms, now) if record.holder else LONG_AGO
     is_incomplete = not record.holder and JAVA_AGENT in agent
     lease = {
         "kind": KIND,
@@ -85,6 +85,10 @@ def status_response(refusal: Refusal, serve_as: str) -> Response:
     if refusal.code is Code.METHOD_NOT_ALLOWED:
         response.headers.append((b"allow", ", ".join(METHODS).encode()))
     return response
+
+
+def _moment(unix_ms: float | None, now: datetime) -> datetime:
+    return now if unix_ms is None else datetime.fromtimestamp(unix_ms / 1_000, UTC)
 
 
 def _micro_time(moment: datetime) -> str:

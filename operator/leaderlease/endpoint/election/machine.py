@@ -192,7 +192,13 @@ def _duration_to_ask_s(claim: Claim, context: Context) -> int:
 
 
 def _on_granted(state: State, asked: Claim, grant: events.Granted, context: Context) -> Step:
-    claim = replace(asked, term=grant.term, granted_ms=grant.duration_ms or 0, since_ms=context.now_ms)
+    claim = replace(
+        asked,
+        term=grant.term,
+        granted_ms=grant.duration_ms or 0,
+        acquired_unix_ms=context.unix_ms,
+        renewed_unix_ms=context.unix_ms,
+    )
     if state.stage is Stage.RESUME:
         if grant.term == asked.term:
             return _complete_claim(state, claim, context)
@@ -256,8 +262,8 @@ def _on_renewed(state: State, claim: Claim, request: int, context: Context) -> S
     state = replace(state, pending=tuple(one for one in state.pending if one is not waiting))
     if context.remaining_ms < waiting.asked_s * 1_000:
         return state, (Answer(request, _no_majority(context)),)
-    claim = replace(claim, asked_s=waiting.asked_s)
-    return replace(state, claim=claim), (Store(claim), Answer(request, records.claimed(claim, context)))
+    claim = replace(claim, asked_s=waiting.asked_s, renewed_unix_ms=context.unix_ms)
+    return replace(state, claim=claim), (Store(claim), Answer(request, records.claimed(claim)))
 
 
 def _refuse_late_writes(state: State, context: Context) -> Step:

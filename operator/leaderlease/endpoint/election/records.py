@@ -35,7 +35,7 @@ def record(state: State, reading: Reading | None, context: Context) -> Record:
     claim = state.claim
     if claim is not None and state.phase in (ClaimPhase.CLAIMED, ClaimPhase.CLOSING):
         if state.phase is ClaimPhase.CLAIMED and _may_start(claim, context):
-            return claimed(claim, context)
+            return claimed(claim)
         return foreign(context.settings.identity, claim.term)
     if reading is None:
         return foreign(UNKNOWN, 0)
@@ -55,10 +55,17 @@ def silence_ends_ms(claim: Claim) -> float:
     return claim.heard_ms + claim.granted_ms
 
 
-def claimed(claim: Claim, context: Context) -> Record:
-    """Return the Lease that names the claimant."""
+def claimed(claim: Claim) -> Record:
+    """Return the Lease that names the claimant.
+
+    It changes only with an accepted write, as at the API server. Apache Camel renews only when ``renewTime`` is old.
+    """
     return Record(
-        holder=claim.claimant, duration_s=claim.asked_s, term=claim.term, held_ms=context.now_ms - claim.since_ms
+        holder=claim.claimant,
+        duration_s=claim.asked_s,
+        term=claim.term,
+        acquired_unix_ms=claim.acquired_unix_ms,
+        renewed_unix_ms=claim.renewed_unix_ms,
     )
 
 

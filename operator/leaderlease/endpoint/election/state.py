@@ -31,8 +31,9 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
         asked_s: The ``leaseDurationSeconds`` of its latest accepted write, or else of its claim.
         term: The granted term, or 0 before the grant.
         granted_ms: The granted duration.
-        since_ms: When the lease was granted.
-        heard_ms: When the claimant last wrote (L6).
+        acquired_unix_ms: When the lease was granted or resumed.
+        renewed_unix_ms: When the claimant's latest write was accepted, or else ``acquired_unix_ms`` (L9).
+        heard_ms: When the claimant last wrote, even if that write was refused (L6).
         is_inherited: Whether the claim is that of the previous process, and the claimant has not written since.
     """
 
@@ -40,7 +41,8 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
     asked_s: int
     term: int = 0
     granted_ms: int = 0
-    since_ms: float = 0.0
+    acquired_unix_ms: float = 0.0
+    renewed_unix_ms: float = 0.0
     heard_ms: float = 0.0
     is_inherited: bool = False
 
@@ -97,11 +99,13 @@ class Context(msgspec.Struct, frozen=True, kw_only=True):
     """What is known at the time of one step.
 
     Attributes:
+        unix_ms: The wall clock. It can jump, so it is only shown to clients, and decides nothing.
         remaining_ms: The validity of the granted lease, or 0.
         trouble: Why the quorum last failed to answer, or empty.
     """
 
     settings: Settings
     now_ms: float
+    unix_ms: float
     remaining_ms: float = 0.0
     trouble: str = ""

@@ -17,14 +17,18 @@ from leaderlease.endpoint.api.answers import lease_response
 from leaderlease.endpoint.api.bodies import read_write
 from leaderlease.endpoint.api.routes import LeaseApi
 from leaderlease.endpoint.api.status import StatusApi
+from leaderlease.endpoint.election.records import foreign
 from leaderlease.endpoint.messages import STATUS, ElectionStatus, Record, Refusal, Write
 from leaderlease.http.messages import HttpError, Request, Response
 from support.lease_bodies import COLLECTION, PATH, PROTOBUF, SERVE_AS, request
 
 LEASE = "shop/billing"
 CLAIM = request("PUT", b'{"spec": {"holderIdentity": "a", "leaseDurationSeconds": 15}}')
-HELD = Record(holder="a", duration_s=15, term=2**40 + 7, held_ms=90_000)
 NOW = datetime(2027, 1, 15, 8, tzinfo=UTC)
+NOW_MS = NOW.timestamp() * 1_000
+HELD = Record(
+    holder="a", duration_s=15, term=2**40 + 7, acquired_unix_ms=NOW_MS - 90_000, renewed_unix_ms=NOW_MS - 11_000
+)
 NOT_OPEN = Refusal(Code.NOT_OPEN, "the declaration is closed")
 ELSEWHERE = Refusal(Code.HELD_ELSEWHERE, "pod-b holds it")
 
@@ -102,10 +106,15 @@ def test_l10_term_is_in_the_version_and_the_annotation_and_not_in_the_transition
             "holderIdentity": "a",
             "leaseDurationSeconds": 15,
             "acquireTime": "2027-01-15T07:58:30.000000Z",
-            "renewTime": "2027-01-15T08:00:00.000000Z",
+            "renewTime": "2027-01-15T07:59:49.000000Z",
             "leaseTransitions": 0,
         },
     }
+
+
+def test_l9_holder_in_another_pod_has_always_just_renewed() -> None:
+    spec = json.loads(lease_response(foreign("b", 7), SERVE_AS, NOW).body)["spec"]
+    assert spec["acquireTime"] == spec["renewTime"] == "2027-01-15T08:00:00.000000Z"
 
 
 def test_l9_vacant_lease_has_every_field_and_expired_long_ago() -> None:
@@ -133,9 +142,10 @@ def test_l9_only_the_java_client_sees_a_vacant_lease_without_its_acquire_time(
     assert ("acquireTime" in json.loads(response.body)["spec"]) == has_time
 
 
-@given(st.text(), st.integers(1, 2**31 - 1), st.integers(0, 2**63), st.floats(0, 1e12))
-def test_every_answer_can_be_written_back(holder: str, duration_s: int, term: int, held_ms: float) -> None:
-    body = lease_response(Record(holder=holder, duration_s=duration_s, term=term, held_ms=held_ms), SERVE_AS, NOW).body
+@given(st.text(), st.integers(1, 2**31 - 1), st.integers(0, 2**63), st.floats(0, 1e13))
+def test_every_answer_can_be_written_back(holder: str, duration_s: int, term: int, unix_ms: float) -> None:
+    record = Record(holder=holder, duration_s=duration_s, term=term, acquired_unix_ms=unix_ms, renewed_unix_ms=unix_ms)
+    body = lease_response(record, SERVE_AS, NOW).body
     assert read_write(request("PUT", body), SERVE_AS) == Write(holder=holder, duration_s=duration_s, version=str(term))
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z", json.loads(body)["spec"]["acquireTime"])
 

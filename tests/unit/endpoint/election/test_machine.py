@@ -11,12 +11,18 @@ from leaderlease.endpoint.election.checks import CLAIMANT_CHARS_MAX
 from leaderlease.endpoint.election.state import ClaimPhase
 from leaderlease.endpoint.messages import STATUS, Record, Refusal, Write
 from leaderlease.wire.spec import Spec
-from support.elections import CLOSED, GRACE_MS, OPEN, SERVED, TERM, Election, claimed
+from support.elections import CLOSED, GRACE_MS, OPEN, SERVED, START_UNIX_MS, TERM, Election, claimed
 from support.refusals import names
 
 RENEWAL = Write(holder="a", duration_s=15)
 RELEASE = Write(holder="", duration_s=1)
 VACANT = records.Reading(is_vacant=True, term=TERM)
+
+
+def held(*, acquired_ms: float = 0, renewed_ms: float = 0) -> Record:
+    """Return the Lease of the client ``a``. The times count from the start of the test."""
+    acquired, renewed = START_UNIX_MS + acquired_ms, START_UNIX_MS + renewed_ms
+    return Record(holder="a", duration_s=15, term=TERM, acquired_unix_ms=acquired, renewed_unix_ms=renewed)
 
 
 # --- claims ------------------------------------------------------------------------------------------------------
@@ -31,7 +37,7 @@ def test_l2_claim_reads_the_declaration_acquires_reads_again_stores_and_renews()
     assert election.kinds(events.DeclarationRead(1, OPEN)) == [effects.Store, effects.Announce, effects.Renew]
     assert election.answers == {}
     election.step(events.Renewed(request))
-    assert election.answers == {request: Record(holder="a", duration_s=15, term=TERM)}
+    assert election.answers == {request: held()}
 
 
 def test_l2_claim_continues_after_its_request_was_refused_for_taking_too_long() -> None:
@@ -107,7 +113,7 @@ def test_l3_write_is_accepted_only_after_its_own_renewal(write: Write) -> None:
     first, second = election.write(write), election.write(write)
     assert election.last == (effects.Renew(second, machine.WAIT_MS),)
     assert election.kinds(events.Renewed(first)) == [effects.Store, effects.Answer]
-    assert election.answers[first] == Record(holder="a", duration_s=15, term=TERM, held_ms=2_000)
+    assert election.answers[first] == held(renewed_ms=2_000)
     assert second not in election.answers
 
 
@@ -292,7 +298,7 @@ def test_l8_restarted_endpoint_resumes_the_claimant_and_restarts_its_timer() -> 
     assert election.code(election.write(RENEWAL)) is Code.BUSY
     election.wait(3_000)
     election.grant()
-    assert election.read() == Record(holder="a", duration_s=15, term=TERM)
+    assert election.read() == held(acquired_ms=3_000, renewed_ms=3_000)
     assert election.wait(15_999) == []
 
 
@@ -325,6 +331,37 @@ def test_l9_free_endpoint_shows_a_vacant_lease_only_if_a_majority_reports_it() -
 def test_l9_holder_in_another_pod_never_has_the_identity_of_this_client() -> None:
     reading = records.Reading(is_vacant=False, holder="a", term=TERM)
     assert Election().read(reading) == Record(holder="leaderlease/a", duration_s=3_600, term=TERM)
+
+
+def test_l9_claimant_sees_the_time_of_its_last_accepted_write() -> None:
+    election = claimed()
+    election.wait(11_000)
+    assert election.read() == held()
+    assert election.renew(RENEWAL) is None
+    election.wait(11_000)
+    assert election.read() == held(renewed_ms=11_000)
+
+
+def test_l9_refused_write_does_not_look_like_a_renewal() -> None:
+    election = claimed()
+    election.wait(11_000)
+    unconfirmed = election.write(RENEWAL)
+    election.wait(machine.WAIT_MS)
+    assert election.code(unconfirmed) is Code.NO_MAJORITY
+    assert election.renew(replace(RENEWAL, version="1")) is Code.OUTDATED_VERSION
+    election.remaining_ms = 14_999
+    assert election.renew(RENEWAL) is Code.NO_MAJORITY
+    assert election.read() == held()
+
+
+@pytest.mark.parametrize("jump_ms", [3_600_000, -3_600_000])
+def test_l9_jump_of_the_wall_clock_changes_neither_the_lease_nor_its_release(jump_ms: int) -> None:
+    election = claimed()
+    election.jump_ms = jump_ms
+    assert election.read() == held()
+    assert election.renew(RENEWAL) is None
+    assert election.wait(15_999) == []
+    assert effects.Release in election.wait(1)
 
 
 def test_l9_claimant_is_hidden_in_the_last_second_before_its_lease_is_released() -> None:
@@ -385,7 +422,7 @@ def test_l12_unsuitable_declaration_is_refused_before_and_after_the_grant(
 def test_l12_renewal_is_checked_against_the_granted_duration(asked_s: int, code: Code) -> None:
     election = claimed()
     assert election.code(election.write(Write(holder="a", duration_s=asked_s))) is code
-    assert election.read() == Record(holder="a", duration_s=15, term=TERM)
+    assert election.read() == held()
 
 
 @pytest.mark.parametrize(
