@@ -108,9 +108,11 @@ class Cause(msgspec.Struct, frozen=True):
     Attributes:
         message: What is the case. For a candidate, it continues a sentence that begins with the candidate's name.
         advice: What to do. If there is a command, the text leads up to it.
+        is_about_gate: Whether it tells of a write that a write gate has refused.
     """
 
     reason: str
     message: str
     advice: str = ""
     command: str = ""
+    is_about_gate: bool = False

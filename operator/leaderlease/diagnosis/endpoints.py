@@ -26,6 +26,11 @@ from leaderlease.parsing.times import format_duration, format_rounded
 ANNOTATION: Final = "leaderlease.dev/lease-endpoint"
 SILENCE_MIN_MS: Final = 60_000
 """The shortest silence that counts as a fault. With cert-manager's settings, a standby sleeps for up to 33 s."""
+EXEMPT_IF_NEEDED: Final = (
+    "if the program must write this as a standby or while it steps down, list the path after 'except' in "
+    "leaderlease.dev/gate-writes or --gate-writes, which also lets a deposed leader write there. Check the refusals "
+    "under real traffic, as `leaderlease help write-gate` says"
+)
 
 
 def silence_max_ms(facts: Facts) -> int:
@@ -128,13 +133,13 @@ def gate_notes(facts: Facts, cause: Cause) -> list[str]:
     found.sort(key=lambda one: one[1].age_ms or 0)
     relayed = (one for one in reversed(facts.endpoint_refusals) if one.code == NOT_LEADER)
     found += [(one.identity, RefusedWrite(one.message)) for one in relayed]
-    if not found or cause.advice == f"If {EXEMPT_IT}":
+    if not found or cause.is_about_gate:
         return []
     name, write = found[0]
     ago = "" if write.age_ms is None else f" {format_rounded(write.age_ms)} ago"
-    advice = f"if {EXEMPT_IT}"
+    advice = EXEMPT_IF_NEEDED
     if has_led(facts, name):
-        advice = "it has led before, so this is probably a late write, which must not be exempted"
+        advice = f"it has led before, so this may be a late write, which the gate is meant to refuse; but {advice}"
     return [f"the write gate of the candidate {name} refused {write.request}{ago}, while it did not lead; {advice}"]
 
 
@@ -236,7 +241,7 @@ def _stopped_by_gate(facts: Facts, pod: PodFacts) -> Cause | None:
         if not is_stopped or (write.age_ms or 0) > (report.last_request_ms or 0):
             return None
     cause = request_refused(facts, None, RefusalReport(NOT_LEADER, write.request), f"If {EXEMPT_IT}")
-    return replace(cause, command=commands.edit_template(facts, pod))
+    return replace(cause, command=commands.edit_template(facts, pod), is_about_gate=True)
 
 
 def _stopped_program(facts: Facts, pod: PodFacts) -> Cause | None:

@@ -25,6 +25,7 @@ from leaderlease.wire.spec import Spec
 from support.causes import reworded
 from support.certificates import issue_files, write
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, declare, lease_path
+from support.refusals import names
 from support.sidecars import Reply
 from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
@@ -158,7 +159,7 @@ def test_write_that_the_gate_refused_is_a_cause_until_the_program_competes_and_t
     facts = asyncio.run(ask_nodes(connection, stage.name))
     assert "'except'" in explain(facts).advice
     (late,) = explain(replace(facts, terms=(Term(1, "web-0"),))).notes
-    assert (f"web-0 refused POST {secrets}" in late, "'except'" in late) == (True, False)
+    names(late, f"web-0 refused POST {secrets}", "late write", "standby", "'except'", "deposed leader")
 
     until("the refusal ages", lambda: endpoint.report()["endpoint"]["refused_write"]["age_ms"] > 10)
     assert endpoint.ask_securely("GET", endpoint.path).status == 200
