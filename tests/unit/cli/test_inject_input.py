@@ -271,6 +271,83 @@ def test_error_line_number_is_relative_to_whole_input(run_inject: Cli, text: str
     assert ran.out == ""
 
 
+ENDPOINT = {"lease-endpoint": "shop/lock"}
+ACCOUNT = {"name": "account", "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount"}
+REFUSED_ANNOTATIONS = [
+    {"prot": "1"},
+    {"port": "x"},
+    {"port": "5000", "pod-port": "5000"},
+    {"host-network": "x"},
+    {"log-format": "x"},
+    {"stale-after-seconds": "x"},
+    {"lease": "shop/a"},
+    {"locks": "A"},
+    {"gate-writes": "all"},
+    {"health-failures": "3"},
+    {"drain-seconds": "3"},
+    {"resources-limits-cpu": "x"},
+    {"priority": "1", "sidecar": "false"},
+    {"lease": "other", **ENDPOINT},
+    {**ENDPOINT, "priority": "1"},
+    {**ENDPOINT, "pass-through": "x"},
+    {**ENDPOINT, "gate-writes": "x"},
+    {**ENDPOINT, "pass-through": "false", "gate-writes": "all"},
+]
+"""The error is about the last annotation of each."""
+REFUSED_SPECS = [
+    ({}, {"volumes": [{"name": "a"}, {"name": "leaderlease"}]}, "- name: leaderlease"),
+    (
+        {},
+        {"initContainers": [{"name": "b", "volumeMounts": [{"name": "a", "mountPath": "/leaderlease"}]}]},
+        "- name: b",
+    ),
+    (ENDPOINT, {"volumes": [{"name": "a"}, {"name": "leaderlease-api-access"}]}, "- name: leaderlease-api-access"),
+    (ENDPOINT, {"automountServiceAccountToken": False}, "leaderlease.dev/lease-endpoint:"),
+    (
+        ENDPOINT,
+        {
+            "containers": [
+                {"name": "b", "volumeMounts": [ACCOUNT, {"name": "a", "mountPath": f"{ACCOUNT['mountPath']}/a"}]}
+            ]
+        },
+        "- name: b",
+    ),
+]
+
+
+def refused_line(run_inject: Cli, annotations: dict[str, str], spec: dict[str, Any], label: str = "billing") -> str:
+    """Return the line that the error names, for a Deployment with these annotations and fields."""
+    metadata = {
+        "labels": {"leaderlease.dev/inject": label},
+        "annotations": {f"leaderlease.dev/{key}": value for key, value in annotations.items()},
+    }
+    template = {"metadata": metadata, "spec": {"containers": [{"name": "app"}], **spec}}
+    text = yaml.safe_dump(
+        {"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"template": template}}, sort_keys=False
+    )
+    ran = run_inject(text)
+    refused(ran, 2, "line")
+    (number,) = re.findall(r"line (\d+)", ran.err)
+    return text.splitlines()[int(number) - 1].strip()
+
+
+@pytest.mark.parametrize("annotations", REFUSED_ANNOTATIONS, ids=",".join)
+def test_error_names_the_line_of_the_refused_annotation(run_inject: Cli, annotations: dict[str, str]) -> None:
+    assert refused_line(run_inject, annotations, {}).startswith(f"leaderlease.dev/{[*annotations][-1]}:")
+
+
+@pytest.mark.parametrize("label", ["true", "A"])
+def test_error_names_the_line_of_the_refused_label(run_inject: Cli, label: str) -> None:
+    assert refused_line(run_inject, {}, {}, label).startswith("leaderlease.dev/inject:")
+
+
+@pytest.mark.parametrize(("annotations", "spec", "line"), REFUSED_SPECS)
+def test_error_names_the_line_of_the_field_that_conflicts_with_the_injection(
+    run_inject: Cli, annotations: dict[str, str], spec: dict[str, Any], line: str
+) -> None:
+    assert refused_line(run_inject, annotations, spec).startswith(line)
+
+
 def test_error_in_json_stream_reports_line_number(run_inject: Cli) -> None:
     refused(run_inject(f'{JSON_POD}\n{JSON_POD}\n{{"a":\n]}}\n'), 2, "line 4:")
 

@@ -18,11 +18,13 @@ from itertools import pairwise
 from typing import Final
 
 from leaderlease.controller.injection.istio import outside_mesh
+from leaderlease.controller.injection.places import annotation_path, container_path, located
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.kube.pods import application_container, containers_of
 from leaderlease.controller.kube.resource import GROUP, SIDECAR, Json
 from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT, VARIABLE_HOST, VARIABLE_PORT
 from leaderlease.errors import ConfigError
+from leaderlease.manifest.workloads import BadField
 
 LOOPBACK: Final = "127.0.0.1"
 VOLUME_TOKEN: Final = "leaderlease-api-access"
@@ -45,8 +47,10 @@ def mount_account(spec: Json) -> None:
     """
     if spec.get("automountServiceAccountToken") is False or any(map(_account, outside_mesh(spec))):
         return
-    if any(volume.get("name") == VOLUME_TOKEN for volume in spec.get("volumes") or ()):
-        raise ConfigError(f"volume {VOLUME_TOKEN!r}: this name is reserved for the Lease endpoint; rename the volume")
+    for index, volume in enumerate(spec.get("volumes") or ()):
+        if volume.get("name") == VOLUME_TOKEN:
+            message = f"volume {VOLUME_TOKEN!r}: this name is reserved for the Lease endpoint; rename the volume"
+            raise BadField(("spec", "volumes", index), message)
     namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
     service_ca = {"key": "service-ca.crt", "path": "service-ca.crt"}
     sources = [
@@ -73,17 +77,20 @@ def redirect(pod: Json, endpoint: Json, *, volume: str, port: int) -> None:
         ConfigError: No container can be redirected, or one has a variable or mount that would defeat the endpoint.
     """
     if (source := _source(pod)) is None:
-        raise ConfigError(
+        raise BadField(
+            annotation_path(ANNOTATION_ENDPOINT),
             f"annotation {ANNOTATION_ENDPOINT}: no container mounts a service account at {PATH_SERVICE_ACCOUNT}, so "
-            f"none would use the endpoint; set automountServiceAccountToken: true, mount a volume there, {WITHOUT}"
+            f"none would use the endpoint; set automountServiceAccountToken: true, mount a volume there, {WITHOUT}",
         )
     upstream, address = _address(source), _loopback(str(port))
     if upstream != address:
-        _set_upstream(endpoint, upstream, source)
+        with located(container_path(pod["spec"], source)):
+            _set_upstream(endpoint, upstream, source)
     for container in outside_mesh(pod["spec"]):
         if (account := _account(container)) is None or _has_other_address(container, upstream):
             continue
-        _check(container, account)
+        with located(container_path(pod["spec"], container)):
+            _check(container, account)
         moved = {**account, "mountPath": PATH_MOVED_ACCOUNT}
         ours = {"name": volume, "mountPath": PATH_SERVICE_ACCOUNT, "subPath": DIRECTORY, "readOnly": True}
         container["volumeMounts"] = [*(moved if one is account else one for one in _mounts(container)), ours]
