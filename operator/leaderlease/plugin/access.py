@@ -15,12 +15,13 @@ from collections.abc import AsyncIterator, Coroutine, Iterator
 from typing import Any, Final
 
 from leaderlease.cli.connection import Connection
+from leaderlease.controller.kube.quorum_status import Access
 from leaderlease.errors import ConnectionFailed
 from leaderlease.plugin.advice import Adviser
 from leaderlease.plugin.connection import ForwardedConnection
 from leaderlease.plugin.forward import Forward
 from leaderlease.plugin.kubectl import Forbidden, Kubectl, KubectlError, Unavailable
-from leaderlease.plugin.quorums import Access, LeaderQuorum, read_quorum
+from leaderlease.plugin.quorums import LeaderQuorum, read_quorum
 from leaderlease.plugin.trust import TOKEN_DURATION, account_name, check_token, is_node_pod
 
 TIMEOUT_S: Final = 5.0

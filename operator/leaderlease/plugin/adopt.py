@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from leaderlease.controller.kube.pods import pod_of
+from leaderlease.controller.kube.quorum_status import Access, quorum_status
 from leaderlease.controller.kube.resource import Json
 from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 from leaderlease.errors import ConfigError
@@ -44,9 +45,9 @@ async def adopt_workload(settings: Settings, workload: str) -> tuple[Json, str]:
     kubectl, namespace = settings.kubectl, await settings.chosen_namespace()
     found = await _read(kubectl, await kubectl.json("get", f"--namespace={namespace}", "--", resource, name))
     quorum = settings.quorum or await choose_quorum(kubectl, namespace=namespace)
-    access: Json = {}
+    access = None
     with contextlib.suppress(Forbidden):
-        access = (await kubectl.json("get", "--", QUORUMS, quorum)).get("status", {}).get("access", {})
+        access = quorum_status(await kubectl.json("get", "--", QUORUMS, quorum)).access
     try:
         adoption = plan_adoption(found, quorum)
     except NotAdoptable as error:
@@ -95,8 +96,8 @@ def manifest(body: Json) -> str:
     return "\n".join(lines)
 
 
-def comments(found: WorkloadFacts, adoption: Adoption, settings: Settings, access: Json) -> str:
-    """Return the finding and the numbered steps. ``access`` is ``status.access`` of the quorum, or empty."""
+def comments(found: WorkloadFacts, adoption: Adoption, settings: Settings, access: Access | None) -> str:
+    """Return the finding and the numbered steps. ``access`` is ``status.access`` of the quorum, if known."""
     lines = [
         f"{found.target} holds the Lease {adoption.leader_lease['spec']['replaces']} as {json.dumps(adoption.holder)}.",
         "First check its election library and timers against `leaderlease help lease-endpoint`.",
@@ -111,7 +112,9 @@ def comments(found: WorkloadFacts, adoption: Adoption, settings: Settings, acces
     return "\n".join(f"# {printable_line(line)}".rstrip() for line in lines)
 
 
-def _steps(found: WorkloadFacts, adoption: Adoption, settings: Settings, access: Json) -> Iterator[tuple[str, ...]]:
+def _steps(
+    found: WorkloadFacts, adoption: Adoption, settings: Settings, access: Access | None
+) -> Iterator[tuple[str, ...]]:
     """Yield the text of each step, followed by its commands."""
 
     def kubectl(*words: str) -> str:
@@ -153,12 +156,12 @@ def _steps(found: WorkloadFacts, adoption: Adoption, settings: Settings, access:
     )
 
 
-def _allow_command(pair: Json, settings: Settings, access: Json) -> str:
+def _allow_command(pair: Json, settings: Settings, access: Access | None) -> str:
     """Return the command that allows a pair. It reads the list when it runs, because Helm replaces a list whole."""
-    labels = dict(one.partition("=")[::2] for one in access.get("podSelector", "").split(","))
+    labels = dict(one.partition("=")[::2] for one in access.pod_selector.split(",")) if access else {}
     release = labels.get("app.kubernetes.io/instance", "leaderlease")
     cluster = {"kubeconfig": settings.kubeconfig, "kube-context": settings.context}
-    where = ["-n", access.get("namespace", "leaderlease-system")]
+    where = ["-n", access.namespace if access else "leaderlease-system"]
     where += [f"--{flag}={value}" for flag, value in cluster.items() if value]
     commands = (
         ("helm", "get", "values", release, *where, "--all", "-o", "json"),

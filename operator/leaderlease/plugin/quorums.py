@@ -1,10 +1,11 @@
 """Finds the quorum that a command is about, and reads from its LeaderQuorum how to reach the nodes."""
 
 import sys
-from typing import Annotated, Any, Final
+from typing import Any, Final
 
 import msgspec
 
+from leaderlease.controller.kube.quorum_status import Access, quorum_status
 from leaderlease.errors import ConfigError
 from leaderlease.plugin.kubectl import Forbidden, Kubectl, NotFound, Unavailable
 
@@ -13,22 +14,6 @@ LEASES: Final = "leaderleases.leaderlease.dev"
 QUORUMS: Final = "leaderquorums.leaderlease.dev"
 RECORD_LABEL: Final = "leaderlease.dev/record-of"
 """Marks the LeaderQuorums that are only the operator's records, and have no nodes."""
-
-Account = Annotated[str, msgspec.Meta(pattern=r"^(?!-)")]
-"""The name of a ServiceAccount. It must not look like a flag, because ``kubectl create token`` accepts no ``--``."""
-
-
-class Access(msgspec.Struct, frozen=True, rename="camel"):
-    """``status.access`` of a LeaderQuorum. The fields with defaults are absent without TLS, or without tokens."""
-
-    namespace: str
-    stateful_set: str
-    pod_selector: str
-    port: int
-    ca: str = ""
-    audience: str = ""
-    viewer: Account = ""
-    administrator: Account = ""
 
 
 class LeaderQuorum(msgspec.Struct, frozen=True):
@@ -58,15 +43,14 @@ def quorum_of(body: dict[str, Any]) -> LeaderQuorum:
         Unavailable: The object does not say how to reach the nodes.
     """
     name = body["metadata"]["name"]
-    status = body.get("status") or {}
-    try:
-        return LeaderQuorum(name, status.get("total", 0), msgspec.convert(status.get("access"), Access))
-    except msgspec.ValidationError:
+    status = quorum_status(body)
+    if status.access is None:
         raise Unavailable(
             f"the LeaderQuorum {name} does not say how to reach its nodes (status.access): they are external, or the "
             "operator is older than 0.8.0 or has not started. Run `leaderlease` in a node's container, or with "
             "--endpoints (see `leaderlease help kubectl`)"
-        ) from None
+        )
+    return LeaderQuorum(name, status.total or 0, status.access)
 
 
 async def choose_quorum(kubectl: Kubectl, *, namespace: str = "", lease: str = "") -> str:

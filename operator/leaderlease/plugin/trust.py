@@ -14,9 +14,10 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.controller.kube.quorum_status import Access
 from leaderlease.parsing.values import printable_line
 from leaderlease.plugin.kubectl import Kubectl, KubectlError, Unavailable
-from leaderlease.plugin.quorums import Access, LeaderQuorum
+from leaderlease.plugin.quorums import LeaderQuorum
 
 AUDIENCE_DEFAULT: Final = "leaderlease"
 """The chart's audience. It is not compared with those of the API server, which would cost each command a token."""

@@ -114,7 +114,7 @@ def test_steps_are_comments_in_order_and_keep_the_context() -> None:
     body = workload(namespace="kube-system")
     body["spec"]["updateStrategy"] = {"type": "OnDelete"}
     seen = found(lease(holder="x-1\nkind: Secret\u2028a: b"), workload=body)
-    text = comments(seen, plan_adoption(seen, "default"), Settings(context="east"), {})
+    text = comments(seen, plan_adoption(seen, "default"), Settings(context="east"), None)
     assert yaml.safe_load(text) is None
     assert re.search(r"(?s)namespaceSelector.*leaseEndpoint.allow.*apply.*patch.*OnDelete.*LeaderElected", text)
     assert "leaderlease.dev/gate-writes: all" in text

@@ -209,10 +209,9 @@ class QuorumView(msgspec.Struct, frozen=True):
         return f"{self.healthy}/{self.total}"
 
     @property
-    def counts(self) -> dict[str, int]:
-        """The node counts for the resource status. ``canLose`` is a legacy alias of ``nodeFailuresTolerated``."""
-        numbers = {"healthy": self.healthy, "total": self.total}
-        return {**numbers, "nodeFailuresTolerated": self.can_lose, "canLose": self.can_lose}
+    def counts(self) -> tuple[int, int, int]:
+        """The node counts that the status of each resource shows."""
+        return (self.healthy, self.total, self.can_lose)
 
     @property
     def numbers(self) -> tuple[int, int, int, bool, bool, Tolerance]:

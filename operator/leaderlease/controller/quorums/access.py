@@ -6,14 +6,17 @@
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from leaderlease.client.transport.endpoints import PORT_DEFAULT
+from leaderlease.controller.kube.quorum_status import Access
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.quorums.nodes import container_settings, pod_selector
 
-_ACCOUNTS: Final = {"viewer": "LEADERLEASE_VIEWER_ACCOUNT", "administrator": "LEADERLEASE_ADMINISTRATOR_ACCOUNT"}
+_ACCOUNTS: Final = ("LEADERLEASE_VIEWER_ACCOUNT", "LEADERLEASE_ADMINISTRATOR_ACCOUNT")
 
 
-def access_of(stateful_set: Json, *, ca: str | None, audience: str) -> Json | None:
+def access_of(stateful_set: Json, *, ca: str | None, audience: str) -> Access | None:
     """Return the value of ``status.access``, or None while the CA is unknown.
 
     Args:
@@ -21,22 +24,21 @@ def access_of(stateful_set: Json, *, ca: str | None, audience: str) -> Json | No
         ca: The result of ``read_ca_bundle``. It is empty until the file has been read, and None without TLS.
         audience: The audience of the tokens that the nodes accept, or empty if they accept none.
     """
+    if ca == "":
+        return None
     metadata = stateful_set["metadata"]
     settings = container_settings(stateful_set)
     port = (settings.get("LEADERLEASE_LISTEN_CLIENT") or "").rpartition(":")[2]
-    access: Json = {
-        "namespace": metadata["namespace"],
-        "statefulSet": metadata["name"],
-        "podSelector": pod_selector(stateful_set),
-        "port": int(port) if port.isdecimal() else PORT_DEFAULT,
-    }
-    if ca is not None:
-        if not ca:
-            return None
-        access["ca"] = ca
+    access = Access(
+        namespace=metadata["namespace"],
+        stateful_set=metadata["name"],
+        pod_selector=pod_selector(stateful_set),
+        port=int(port) if port.isdecimal() else PORT_DEFAULT,
+        ca=ca or "",
+    )
     prefix = f"{metadata['namespace']}/"
-    accounts = {field: settings.get(variable) or "" for field, variable in _ACCOUNTS.items()}
-    if audience and all(account.startswith(prefix) for account in accounts.values()):
-        access["audience"] = audience
-        access |= {field: account.removeprefix(prefix) for field, account in accounts.items()}
-    return access
+    accounts = [settings.get(variable) or "" for variable in _ACCOUNTS]
+    if not (audience and all(account.startswith(prefix) for account in accounts)):
+        return access
+    viewer, administrator = (account.removeprefix(prefix) for account in accounts)
+    return replace(access, audience=audience, viewer=viewer, administrator=administrator)

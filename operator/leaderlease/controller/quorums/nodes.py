@@ -21,6 +21,7 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.controller.connections.quorum_view import QuorumView
+from leaderlease.controller.kube.quorum_status import Access
 from leaderlease.controller.kube.resource import GROUP, Json, container_statuses
 from leaderlease.controller.quorums.pod_trouble import CONTAINER, STARTED_S, is_unwritable, seconds, trouble_of
 from leaderlease.wire.session import NodeStatus
@@ -107,7 +108,7 @@ class NodeSet(msgspec.Struct, frozen=True):
     rebalance_note: str = ""
     uid: str = ""
     may_found: bool = True
-    access: Json | None = None
+    access: Access | None = None
 
     @property
     def old(self) -> tuple[NodePod, ...]:

@@ -21,15 +21,14 @@ from leaderlease.controller.kube.conditions import (
     Condition,
     ConditionType,
     Reason,
-    Status,
-    find,
+    StoredCondition,
     is_same_status,
     merge,
 )
 from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.quorum_status import QuorumStatus, quorum_status
 from leaderlease.controller.kube.resource import LEADER_QUORUM, Json
 from leaderlease.controller.kube.specs import QuorumSpec
-from leaderlease.controller.kube.status import read_status
 from leaderlease.controller.quorums.member_status import member_entries, member_events
 from leaderlease.controller.quorums.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
 from leaderlease.controller.quorums.recovery import (
@@ -73,64 +72,60 @@ def plan_quorum(
         problems: Conditions that are listed only while they are true. A warning Event is posted when one first appears.
         recovery: The latest recovery plan, if known.
     """
-    old = body.get("status") or {}
+    old = quorum_status(body)
     name = body["metadata"]["name"]
     available = _available(view, old, name, recovery)
     progress = _RECOVERY_PROGRESS.get(available.reason) or _describe_replacements(view) or progress
-    numbers, of_pods = _pods(nodes, restart, view, old)
+    tolerated, of_pods = _pods(nodes, restart, view, old)
     problems = [*_failing(nodes, old), *_impaired(view), *_locks_waiting(view, old, name, recovery), *problems]
     conditions = [available, _settled_condition(spec, view, nodes, progress), *of_pods, *_refused(old, recovery)]
     generation = body["metadata"].get("generation", 1)
-    status = {"observedGeneration": generation, **numbers, **_member_fields(spec, view, nodes, old, now)}
-    if progress:
-        status["progress"] = progress
-    if access := (nodes.access if nodes is not None else None) or old.get("access"):
-        status["access"] = access
-    status["conditions"] = msgspec.to_builtins(
-        merge(read_status(body, Status), [*conditions, *problems], generation, now)
+    status = replace(
+        _member_fields(spec, view, nodes, old, now),
+        observed_generation=generation,
+        failures_tolerated=tolerated,
+        progress=progress,
+        access=(nodes.access if nodes is not None else None) or old.access,
+        conditions=merge(old, [*conditions, *problems], generation, now),
     )
-    if is_same_status(status, old, ignored="ballotHighest"):  # it rises with every election
+    written = msgspec.to_builtins(status)
+    if is_same_status(written, body.get("status"), ignored="ballotHighest"):  # it rises with every election
         return []
     return [
-        *_change_events(body, status, now),
-        *_problem_events(body, problems, now),
-        PatchStatus(kind=LEADER_QUORUM, namespace="", name=name, uid=body["metadata"]["uid"], status=status),
+        *_change_events(body, old, status, now),
+        *_problem_events(body, old, problems, now),
+        PatchStatus(kind=LEADER_QUORUM, namespace="", name=name, uid=body["metadata"]["uid"], status=written),
     ]
 
 
-def _change_events(body: Json, status: Json, now: str) -> Iterator[Post]:
+def _change_events(body: Json, old: QuorumStatus, status: QuorumStatus, now: str) -> Iterator[Post]:
     """Yield an Event for each change from the stored status to ``status`` that an administrator should know of."""
-    old = body.get("status") or {}
 
-    def post(reason: str, condition: Json, *, key: str, kind: str = "Warning") -> Post:
-        return Post(event(body, reason=reason, action="Watch", note=condition["message"], key=key, now=now, kind=kind))
+    def post(reason: str, condition: StoredCondition, *, key: str, kind: str = "Warning") -> Post:
+        return Post(event(body, reason=reason, action="Watch", note=condition.message, key=key, now=now, kind=kind))
 
-    before, after = find(old, ConditionType.AVAILABLE), find(status, ConditionType.AVAILABLE)
-    if before.get("status") == TRUE and after["status"] != TRUE:
+    before, after = old.condition(ConditionType.AVAILABLE), status.condition(ConditionType.AVAILABLE)
+    if before.status == TRUE and after.status != TRUE:
         yield post("QuorumLost", after, key=f"{_transition_key(before)}.lost")
-    elif (
-        before.get("reason", Reason.STARTING) != Reason.STARTING
-        and before["status"] != TRUE
-        and after["status"] == TRUE
-    ):
+    elif before.reason not in ("", Reason.STARTING) and before.status != TRUE and after.status == TRUE:
         yield post("QuorumRestored", after, key=f"{_transition_key(before)}.restored", kind="Normal")
-    before, after = find(old, ConditionType.ACCEPTOR_AMNESIA), find(status, ConditionType.UNKNOWN_MEMBER)
-    if before.get("status") != TRUE and after["status"] == TRUE:
-        yield post("MemberLost", after, key=f"{_transition_key(before) or 'first'}.member")
-    yield from map(Post, member_events(body, status, now))
-    before, after = find(old, ConditionType.SPREAD), find(status, ConditionType.SPREAD)
-    if before.get("status") != FALSE and after.get("status") == FALSE:
-        yield post("SharedHost", after, key=f"{_transition_key(before) or 'first'}.host")
+    before, after = old.condition(ConditionType.ACCEPTOR_AMNESIA), status.condition(ConditionType.UNKNOWN_MEMBER)
+    if before.status != TRUE and after.status == TRUE:
+        yield post("MemberLost", after, key=f"{_transition_key(before)}.member")
+    yield from map(Post, member_events(body, old, status, now))
+    before, after = old.condition(ConditionType.SPREAD), status.condition(ConditionType.SPREAD)
+    if before.status != FALSE and after.status == FALSE:
+        yield post("SharedHost", after, key=f"{_transition_key(before)}.host")
 
 
-def _transition_key(before: Json) -> str:
+def _transition_key(before: StoredCondition) -> str:
     """Return the digits of a stored condition's last transition. They name the Event, so a second try has that name."""
-    return "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit())
+    return "".join(c for c in before.last_transition_time if c.isdigit()) or "first"
 
 
-def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iterator[Post]:
+def _problem_events(body: Json, old: QuorumStatus, problems: Sequence[Condition], now: str) -> Iterator[Post]:
     for problem in problems:
-        if find(body.get("status") or {}, problem.type).get("reason") != problem.reason:
+        if old.condition(ConditionType(problem.type)).reason != problem.reason:
             # The name of the Event contains the version of the status, so a second try has the same name.
             key = f"{body['metadata']['resourceVersion']}.{zlib.crc32(problem.type.encode()):08x}"
             yield Post(
@@ -146,10 +141,10 @@ def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iter
             )
 
 
-def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
+def _failing(nodes: NodeSet | None, old: QuorumStatus) -> list[Condition]:
     """Return the NodeFailing condition if any pod cannot run. Lost disks are reported by a separate condition."""
     if nodes is None:
-        return [_copy_condition(before)] if (before := find(old, ConditionType.NODE_FAILING)) else []
+        return _kept(old, ConditionType.NODE_FAILING)
     pods = [pod for pod in nodes.pods if pod.trouble and not pod.is_terminating]
     if names := ", ".join(pod.name for pod in pods if pod.is_unwritable):
         command = f"kubectl -n {nodes.namespace} patch statefulset {nodes.name} --patch-file manifests/fix-owner.yaml"
@@ -183,22 +178,22 @@ def _impaired(view: QuorumView) -> list[Condition]:
     ]
 
 
-def _refused(old: Json, recovery: Plan | None) -> list[Condition]:
+def _refused(old: QuorumStatus, recovery: Plan | None) -> list[Condition]:
     """Return the GiveUpRefused condition if a disaster recovery request (the ``give-up`` annotation) was rejected.
 
     The corresponding Event is posted separately, when the annotation is evaluated.
     """
     if recovery is None:
-        return [_copy_condition(before)] if (before := find(old, ConditionType.GIVE_UP_REFUSED)) else []
+        return _kept(old, ConditionType.GIVE_UP_REFUSED)
     return (
         [Condition(ConditionType.GIVE_UP_REFUSED, TRUE, Reason.REFUSED, recovery.refusal)] if recovery.refusal else []
     )
 
 
-def _locks_waiting(view: QuorumView, old: Json, name: str, recovery: Plan | None) -> list[Condition]:
+def _locks_waiting(view: QuorumView, old: QuorumStatus, name: str, recovery: Plan | None) -> list[Condition]:
     """Return the LocksWaiting condition if the quorum cannot yet grant permanent locks after a recovery (F8)."""
     if not view.is_available:
-        return [_copy_condition(before)] if (before := find(old, ConditionType.LOCKS_WAITING)) else []
+        return _kept(old, ConditionType.LOCKS_WAITING)
     if not view.locks_wait or (recovery is not None and recovery.confirms == view.era):
         return []
     message = (
@@ -208,37 +203,29 @@ def _locks_waiting(view: QuorumView, old: Json, name: str, recovery: Plan | None
     return [Condition(ConditionType.LOCKS_WAITING, TRUE, Reason.NOT_CONFIRMED, message)]
 
 
-def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) -> tuple[Json, list[Condition]]:
-    """Return the status fields and conditions that are derived from the quorum's pods.
+def _pods(
+    nodes: NodeSet | None, restart: Restart, view: QuorumView, old: QuorumStatus
+) -> tuple[int | None, list[Condition]]:
+    """Return ``failuresTolerated`` and the conditions that are derived from the quorum's pods.
 
     Without a majority, the Spread and NodesUpdated conditions keep their previous values.
     """
-    before = {
-        kind: find(old, kind)
-        for kind in (ConditionType.ACCEPTOR_AMNESIA, ConditionType.SPREAD, ConditionType.NODES_UPDATED)
-    }
     unknown = _unknown_member(view, nodes)
-    if nodes is None and before[ConditionType.ACCEPTOR_AMNESIA].get("reason") == Reason.DISK_LOST:
-        unknown = _copy_condition(before[ConditionType.ACCEPTOR_AMNESIA])
+    if nodes is None and (before := old.kept(ConditionType.ACCEPTOR_AMNESIA)) and before.reason == Reason.DISK_LOST:
+        unknown = before
     members = [replace(unknown, type=kind) for kind in (ConditionType.UNKNOWN_MEMBER, ConditionType.ACCEPTOR_AMNESIA)]
     if nodes is None or not view.is_available:
-        kept = [
-            _copy_condition(before[kind])
-            for kind in (ConditionType.SPREAD, ConditionType.NODES_UPDATED)
-            if before[kind]
-        ]
-        numbers = {key: old[key] if view.is_available else 0 for key in ("failuresTolerated",) if key in old}
-        return numbers, [*members, *kept]
+        tolerated = old.failures_tolerated if view.is_available or old.failures_tolerated is None else 0
+        return tolerated, [*members, *_kept(old, ConditionType.SPREAD, ConditionType.NODES_UPDATED)]
     conditions = [*members, _spread(nodes)]
     if nodes.update_from is not None:
-        conditions.append(
-            _updated(nodes, restart, was_updating=before[ConditionType.NODES_UPDATED].get("status") == FALSE)
-        )
-    return {"failuresTolerated": failures_tolerated(nodes, view)}, conditions
+        was_updating = old.condition(ConditionType.NODES_UPDATED).status == FALSE
+        conditions.append(_updated(nodes, restart, was_updating=was_updating))
+    return failures_tolerated(nodes, view), conditions
 
 
-def _copy_condition(condition: Json) -> Condition:
-    return Condition(*(condition[key] for key in ("type", "status", "reason", "message")))
+def _kept(old: QuorumStatus, *kinds: ConditionType) -> list[Condition]:
+    return [found for kind in kinds if (found := old.kept(kind)) is not None]
 
 
 def _spread(nodes: NodeSet) -> Condition:
@@ -269,36 +256,48 @@ def _updated(nodes: NodeSet, restart: Restart, *, was_updating: bool = False) ->
     return Condition(ConditionType.NODES_UPDATED, TRUE, Reason.AS_WANTED, "every node runs the current template")
 
 
-def _member_fields(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, old: Json, now: str) -> Json:
+def _member_fields(
+    spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None, old: QuorumStatus, now: str
+) -> QuorumStatus:
     """Return the membership status fields. If no node responds, list the previous members with unknown health."""
     if view.is_known:
-        return {
-            "clusterUID": view.cluster,
-            "epoch": view.epoch,
-            **view.counts,
-            "summary": view.summary,
-            "ballotHighest": view.ballot_highest,
-            "members": member_entries(view, spec.replicas, nodes, old, now),
-        }
-    kept: Json = {key: old[key] for key in ("clusterUID", "epoch", "total", "ballotHighest") if key in old}
-    members = [{**member, "health": "Unknown"} for member in old.get("members") or ()]
-    total = old.get("total", spec.replicas)
-    return {**kept, "healthy": 0, "nodeFailuresTolerated": 0, "canLose": 0, "summary": f"0/{total}", "members": members}
+        return QuorumStatus(
+            cluster_uid=view.cluster,
+            epoch=view.epoch,
+            healthy=view.healthy,
+            total=view.total,
+            node_failures_tolerated=view.can_lose,
+            can_lose=view.can_lose,
+            summary=view.summary,
+            ballot_highest=view.ballot_highest,
+            members=member_entries(view, spec.replicas, nodes, old, now),
+        )
+    return QuorumStatus(
+        cluster_uid=old.cluster_uid,
+        epoch=old.epoch,
+        healthy=0,
+        total=old.total,
+        node_failures_tolerated=0,
+        can_lose=0,
+        summary=f"0/{spec.replicas if old.total is None else old.total}",
+        ballot_highest=old.ballot_highest,
+        members=[replace(member, health="Unknown") for member in old.members or ()],
+    )
 
 
-def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) -> Condition:
+def _available(view: QuorumView, old: QuorumStatus, name: str, recovery: Plan | None) -> Condition:
     if not view.is_available and recovery is not None and recovery.reason:
         return Condition(ConditionType.AVAILABLE, FALSE, recovery.reason, recovery.message)
     if view.is_lost or (not view.is_available and 2 * len(_replaced(view)) >= view.total > 0):
-        command = annotate_command(name, ANNOTATION_GIVE_UP, old.get("clusterUID", view.cluster))
+        command = annotate_command(name, ANNOTATION_GIVE_UP, old.cluster_uid or view.cluster)
         return Condition(
             ConditionType.AVAILABLE,
             FALSE,
             Reason.DISKS_LOST,
             disks_lost(command if recovery is None else recovery.command),
         )
-    before = find(old, ConditionType.AVAILABLE)
-    is_new = before.get("reason", Reason.STARTING) == Reason.STARTING
+    before = old.condition(ConditionType.AVAILABLE)
+    is_new = before.reason in ("", Reason.STARTING)
     if view.awaits_era and not is_new:
         return Condition(
             ConditionType.AVAILABLE, FALSE, Reason.NEW_ERA, "the nodes wait to begin an era; their logs say for what"
@@ -306,9 +305,9 @@ def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) ->
     if not view.is_known:
         reason = Reason.STARTING if is_new else Reason.UNREACHABLE
         # Keep the first message. The error varies between attempts, and is in the log.
-        is_told = before.get("reason") == reason and before["message"].startswith(SILENT)
+        is_told = before.reason == reason and before.message.startswith(SILENT)
         return Condition(
-            ConditionType.AVAILABLE, FALSE, reason, before["message"] if is_told else f"{SILENT}: {view.error}"
+            ConditionType.AVAILABLE, FALSE, reason, before.message if is_told else f"{SILENT}: {view.error}"
         )
     down = f". No node reaches {', '.join(view.tolerance.down)}" if view.tolerance.down else ""
     if not view.is_available:

@@ -22,6 +22,7 @@ from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.quorum_status import quorum_status
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, Json
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.specs import LeaseSpec, declaration, quorum_spec
@@ -172,7 +173,7 @@ class Recoverer:
             refused=self._refused,
             longest_grant_ms=max(self._longest_ms(watcher), watcher.view.longest_grant_ms),
             data=data,
-            shown_cluster=(body.get("status") or {}).get("clusterUID", ""),
+            shown_cluster=quorum_status(body).cluster_uid or "",
             founders=tuple(one.partition("=")[0] for one in split_list(peers.get(KEY_PEERS, "")) if nodes.is_resizable),
             may_found=nodes.may_found,
             predecessor=predecessor_among(filter(None, quorums), metadata["name"], self._nodes),

@@ -7,6 +7,7 @@ import pytest
 from msgspec import inspect
 
 from leaderlease.controller.kube.lease_status import HolderStatus, LeaseStatus, TermStatus, lease_status
+from leaderlease.controller.kube.quorum_status import QuorumStatus
 from leaderlease.controller.kube.status import Time
 from support.statuses import BAD_TIMES, schema_of
 
@@ -35,7 +36,7 @@ def of_type(kind: Any) -> Any:
 TIME = inspect.type_info(Time)
 
 
-@pytest.mark.parametrize(("kind", "plural"), [(LeaseStatus, "leaderleases")])
+@pytest.mark.parametrize(("kind", "plural"), [(LeaseStatus, "leaderleases"), (QuorumStatus, "leaderquorums")])
 def test_type_and_crd_have_the_same_fields_with_the_same_types(kind: type, plural: str) -> None:
     assert of_type(inspect.type_info(kind)) == of_schema(schema_of(plural))
 

@@ -2,12 +2,14 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 import trustme
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import PatchStatus
 from leaderlease.controller.connections.quorum_view import QuorumView
+from leaderlease.controller.kube.quorum_status import Access
 from leaderlease.controller.kube.specs import quorum_spec
 from leaderlease.controller.quorums.access import access_of
 from leaderlease.controller.quorums.nodes import NodeSet
@@ -16,6 +18,7 @@ from leaderlease.controller.quorums.quorum_plan import plan_quorum
 CA = trustme.CA().cert_pem.bytes().decode()
 ACCOUNTS = {"LEADERLEASE_VIEWER_ACCOUNT": "system/viewer", "LEADERLEASE_ADMINISTRATOR_ACCOUNT": "system/boss"}
 PLACE = {"namespace": "system", "statefulSet": "node", "podSelector": "app=ours,part=node", "port": 7400}
+ACCESS = msgspec.convert(PLACE, Access)
 NODES = NodeSet("node", 3, "one", None, 0)
 
 
@@ -37,7 +40,14 @@ def written(status: dict[str, Any], nodes: NodeSet | None) -> dict[str, Any] | N
 
 def test_access_names_the_accounts_and_the_port_that_the_nodes_were_given() -> None:
     found = access_of(stateful_set(**ACCOUNTS, LEADERLEASE_LISTEN_CLIENT="[::]:8400"), ca=CA, audience="ours")
-    assert found == {**PLACE, "port": 8400, "ca": CA, "audience": "ours", "viewer": "viewer", "administrator": "boss"}
+    assert msgspec.to_builtins(found) == {
+        **PLACE,
+        "port": 8400,
+        "ca": CA,
+        "audience": "ours",
+        "viewer": "viewer",
+        "administrator": "boss",
+    }
 
 
 @pytest.mark.parametrize(
@@ -46,7 +56,7 @@ def test_access_names_the_accounts_and_the_port_that_the_nodes_were_given() -> N
     ids=["no accounts", "no tokens", "account in another namespace"],
 )
 def test_access_names_no_account_that_would_not_work(variables: dict[str, str], audience: str) -> None:
-    assert access_of(stateful_set(**variables), ca=None, audience=audience) == PLACE
+    assert access_of(stateful_set(**variables), ca=None, audience=audience) == ACCESS
 
 
 def test_access_is_unknown_until_the_ca_has_been_read() -> None:
@@ -55,15 +65,15 @@ def test_access_is_unknown_until_the_ca_has_been_read() -> None:
 
 
 def test_access_is_written_once_although_no_node_has_ever_answered() -> None:
-    status = written({}, replace(NODES, access=PLACE))
+    status = written({}, replace(NODES, access=ACCESS))
     assert status is not None
     assert status["access"] == PLACE
-    assert written(status, replace(NODES, access=PLACE)) is None
+    assert written(status, replace(NODES, access=ACCESS)) is None
 
 
 @pytest.mark.parametrize("nodes", [None, NODES], ids=["StatefulSet not read", "CA not read"])
 def test_new_replica_keeps_the_access_that_it_does_not_know_yet(nodes: NodeSet | None) -> None:
-    assert written(written({}, replace(NODES, access=PLACE)) or {}, nodes) is None
+    assert written(written({}, replace(NODES, access=ACCESS)) or {}, nodes) is None
 
 
 def test_quorum_of_other_nodes_has_no_access() -> None:
