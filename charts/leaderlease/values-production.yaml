@@ -7,6 +7,9 @@ webhook:
   failurePolicy: Fail
   # After a host has failed, the API server may call the replica on it. The next attempt can begin only after this time.
   timeoutSeconds: 2
+  defaults:
+    # On a busy host, a sidecar with the default of 10m waits for CPU time, and its application waits for its answers.
+    resources-requests-cpu: 100m
 
 tls:
   # A Job in the cluster issues the certificates, so rendering the chart again does not replace them.
@@ -28,7 +31,7 @@ node:
     requests: {cpu: 500m, memory: 128Mi}
 
 operator:
-  # The rollout pod and the certificate Jobs get this class, too.
+  # The rollout pod and the certificate Job of an installation or upgrade get this class, too. The CronJob does not.
   priorityClassName: system-cluster-critical
   # The replicas share a host only if no other host accepts them.
   topologySpread: {host: DoNotSchedule}

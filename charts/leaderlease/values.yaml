@@ -338,6 +338,8 @@ tls:
     schedule: "17 3 * * *"
     # -- Annotations of the pods of both Jobs, also in mode selfSigned.
     podAnnotations: {}
+    # -- PriorityClass of the CronJob's pods, also in mode selfSigned. Choose one with `preemptionPolicy: Never`, or every run can preempt a pod.
+    priorityClassName: ""
     # -- Resources of both Jobs, also in mode selfSigned. Default: requests of 50m and 128Mi, a limit of 256Mi, and the operator's CPU limit.
     resources: {}
   certManager:

@@ -195,6 +195,7 @@ tls:
     keep: false
     schedule: 17 3 * * *
     podAnnotations: {}
+    priorityClassName: ''
     resources: {}
   certManager:
     issuerRef: {}

@@ -55,11 +55,14 @@ Hosts that are cordoned, down or reserved for others do not count either, so tha
 {{- with $found -}}{{- toYaml . -}}{{- end -}}
 {{- end -}}
 
-{{/* The fields of a pod spec that give a short-lived or auxiliary pod the priority and the hosts of the operator, as YAML. */}}
+{{/*
+The fields of a pod spec that give a short-lived or auxiliary pod a priority and the hosts of the operator, as YAML.
+(dict "root" $ "class" $priorityClassName)
+*/}}
 {{- define "leaderlease.besideOperator" -}}
-{{- $own := .Values.operator -}}
+{{- $own := .root.Values.operator -}}
 {{- $found := dict -}}
-{{- with $own.priorityClassName -}}{{- $_ := set $found "priorityClassName" . -}}{{- end -}}
+{{- with .class -}}{{- $_ := set $found "priorityClassName" . -}}{{- end -}}
 {{- with $own.nodeSelector -}}{{- $_ := set $found "nodeSelector" (include "leaderlease.more" (dict "more" .) | fromYaml) -}}{{- end -}}
 {{- with include "leaderlease.tolerations" $own -}}{{- $_ := set $found "tolerations" (fromYamlArray .) -}}{{- end -}}
 {{- with $own.affinity.nodeAffinity -}}{{- $_ := set $found "affinity" (dict "nodeAffinity" .) -}}{{- end -}}

@@ -44,7 +44,7 @@ spec:
       {{- with .Values.images.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with include "leaderlease.besideOperator" . }}
+      {{- with include "leaderlease.besideOperator" (dict "root" . "class" .Values.operator.priorityClassName) }}
       {{- . | nindent 6 }}
       {{- end }}
       initContainers:

@@ -1,7 +1,7 @@
 {{- include "leaderlease.complete" . }}
 {{- $classes := list }}
 {{- range list "system-cluster-critical" "system-node-critical" }}
-{{- if has . (list $.Values.node.priorityClassName $.Values.operator.priorityClassName) }}
+{{- if has . (list $.Values.node.priorityClassName $.Values.operator.priorityClassName $.Values.tls.job.priorityClassName) }}
 {{- $classes = append $classes . }}
 {{- end }}
 {{- end }}

@@ -10,7 +10,8 @@
 {{- $secrets = append $secrets (printf "%s-%s" (include "leaderlease.fullname" $) .) }}
 {{- end }}
 {{- $hasWebhook := and .Values.webhook.enabled .Values.operator.replicas }}
-{{- $pod := include "leaderlease.certificatesPod" (dict "root" . "name" $name "own" $own) }}
+{{- $shared := dict "root" . "name" $name "own" $own }}
+{{- $pod := include "leaderlease.certificatesPod" (merge (dict "class" .Values.operator.priorityClassName) $shared) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -111,7 +112,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 5
-      template: {{- $pod | nindent 8 }}
+      {{- /* With the operator's class, each run would preempt a pod of a full cluster. A pod cannot waive that. */}}
+      template: {{- include "leaderlease.certificatesPod" (merge (dict "class" .Values.tls.job.priorityClassName) $shared) | nindent 8 }}
 {{- end }}
 {{- define "leaderlease.certificatesPod" -}}
 {{- $root := .root -}}
@@ -134,7 +136,7 @@ spec:
   {{- with $root.Values.images.pullSecrets }}
   imagePullSecrets: {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- with include "leaderlease.besideOperator" $root }}
+  {{- with include "leaderlease.besideOperator" (dict "root" $root "class" $.class) }}
   {{- . | nindent 2 }}
   {{- end }}
   containers:

@@ -1,6 +1,7 @@
 """The production values under preemption, rollouts, drains and the loss of a host."""
 
 import contextlib
+import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -74,6 +75,19 @@ def test_pods_with_a_priority_wait_instead_of_preempting_the_nodes(space: str, i
         kube.kubectl("wait", "pod", name, "-n", space, "--for=condition=PodScheduled=false")
         assert "nominatedNodeName" not in kube.get("pod", name, "-n", space)["status"]
     assert [pod["metadata"]["uid"] for pod in pods(kube.QUORUM_LABELS)] == before
+
+
+def test_periodic_certificate_job_waits_on_a_full_cluster_instead_of_preempting_a_pod(space: str) -> None:
+    for host in kube.nodes():
+        used_m = re.findall(r"(?m)^ +cpu +(\d+)m", kube.kubectl("describe", "node", host))
+        kube.apply(idle_pod(space, host, cpu_of_host_m() - int(used_m[0]), nodeName=host))
+    kube.kubectl("create", "job", "renew", "--from=cronjob/leaderlease-certificates", *WHERE)
+    kube.until("it has a pod", lambda: pods("job-name=renew"))
+    kube.kubectl("wait", "pod", "-l", "job-name=renew", *WHERE, "--for=condition=PodScheduled=false")
+    assert "nominatedNodeName" not in pods("job-name=renew")[0]["status"]
+    assert not kube.get("events", "-n", space, "--field-selector=reason=Preempted")
+    kube.kubectl("delete", "pods", "--all", "-n", space, "--grace-period=1")
+    kube.kubectl("wait", "job", "renew", *WHERE, "--for=condition=Complete", "--timeout=120s")
 
 
 @contextlib.contextmanager

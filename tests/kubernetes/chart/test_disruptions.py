@@ -15,6 +15,7 @@ Objects = list[dict[str, Any]]
 CRITICAL = "system-cluster-critical"
 NOT_READY, UNREACHABLE = "node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"
 NODES, OPERATOR = "StatefulSet leaderlease-node", "Deployment leaderlease-operator"
+RENEWAL = "CronJob leaderlease-certificates"
 BY_REVISION = ["pod-template-hash"]
 
 
@@ -35,8 +36,13 @@ def seconds_on_failed_host(pod: dict[str, Any]) -> dict[str, int]:
 
 def test_production_pods_are_critical_and_have_a_quota_for_that(helm: Helm) -> None:
     objects = production(helm, {})
-    assert [spec["priorityClassName"] for _, spec in pods(objects)] == [CRITICAL] * 5
+    assert [spec["priorityClassName"] for name, spec in pods(objects) if name != RENEWAL] == [CRITICAL] * 4
     assert classes_with_quota(objects) == [CRITICAL]
+
+
+@pytest.mark.parametrize("mode", ["job", "selfSigned"])
+def test_periodic_certificate_job_has_no_priority_with_which_to_preempt_pods(helm: Helm, mode: str) -> None:
+    assert "priorityClassName" not in dict(pods(production(helm, {"tls": {"mode": mode}})))[RENEWAL]
 
 
 def test_defaults_leave_priority_and_tolerations_to_the_cluster(helm: Helm) -> None:
@@ -53,9 +59,10 @@ def test_defaults_leave_priority_and_tolerations_to_the_cluster(helm: Helm) -> N
             ({"rbac": {"priorityClassQuota": False}}, []),
             ({"node": {"priorityClassName": "mine"}, "operator": {"priorityClassName": ""}}, []),
             ({"node": {"priorityClassName": "system-node-critical"}}, [CRITICAL, "system-node-critical"]),
+            ({"tls": {"job": {"priorityClassName": "system-node-critical"}}}, [CRITICAL, "system-node-critical"]),
         ]
     ),
-    ids=["no permission", "turned off", "own classes", "both system classes"],
+    ids=["no permission", "turned off", "own classes", "both system classes", "class of the CronJob"],
 )
 def test_quota_exists_only_if_it_is_needed_and_allowed(helm: Helm, values: dict[str, Any], expected: list[str]) -> None:
     assert classes_with_quota(production(helm, values)) == expected
@@ -65,7 +72,8 @@ def test_rollout_pod_and_certificate_jobs_run_where_the_operator_may_run(helm: H
     terms = [{"matchExpressions": [{"key": "pool", "operator": "In", "values": ["system"]}]}]
     hosts = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}
     own = {"priorityClassName": "mine", "nodeSelector": {"rack": 7}, "tolerations": [{"key": "dedicated"}]}
-    found = dict(pods(production(helm, {"operator": {**own, "affinity": hosts}})))
+    values = {"operator": {**own, "affinity": hosts}, "tls": {"job": {"priorityClassName": "mine"}}}
+    found = dict(pods(production(helm, values)))
     del found[NODES]
     expected = {key: value for key, value in found.pop(OPERATOR).items() if key in own} | {"affinity": hosts}
     assert [{key: spec[key] for key in expected} for spec in found.values()] == [expected] * 3
