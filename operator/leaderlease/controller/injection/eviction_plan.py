@@ -5,7 +5,8 @@
 - A pod whose sidecar was removed after injection is not evicted, because its replacement would lose the sidecar too.
 - Each workload has one pod evicted at a time. The next eviction waits until the replacement exists and has a sidecar. A
   ready pod is evicted only after the previous replacement is also ready. This wait has a timeout, because some pods
-  become ready only as leader.
+  become ready only as leader. It has none while the replacement is Pending, as on a full cluster: the workload would
+  lose all its pods.
 - A replacement without a sidecar counts as a failure. The delay increases after each failure, and evictions for the
   workload stop when the failure limit is reached.
 - A blocked eviction is retried with backoff.
@@ -114,12 +115,20 @@ def next_eviction(pods: Sequence[Pod], progress: Progress, now_s: float) -> tupl
         if any(pod.sidecar == "wanted" for pod in new):
             pause_s = FAILURE_PAUSES_S[min(progress.failures, len(FAILURE_PAUSES_S) - 1)]
             return None, Progress(failures=progress.failures + 1, due_s=now_s + pause_s)
-        if missed and missed[0].is_ready and waited_s < READY_WAIT_S and not all(pod.is_ready for pod in new):
+        is_starting = any(pod.is_pending or (not pod.is_ready and waited_s < READY_WAIT_S) for pod in new)
+        if missed and missed[0].is_ready and is_starting:
             return None, progress
         progress = Progress()
     if not missed:
         return None, None
     return None if progress.is_given_up or now_s < progress.due_s else missed[0], progress
+
+
+def is_stuck(pods: Sequence[Pod], progress: Progress, now_s: float) -> bool:
+    """Return whether the replacement of the last evicted pod is still Pending after the usual time for a start."""
+    if progress.before is None or now_s < progress.evicted_s + READY_WAIT_S:
+        return False
+    return any(pod.is_pending and pod.uid not in progress.before for pod in pods)
 
 
 def evicted(pods: Sequence[Pod], progress: Progress, now_s: float) -> Progress:

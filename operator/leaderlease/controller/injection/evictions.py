@@ -18,6 +18,7 @@ from leaderlease.controller.injection.eviction_plan import (
     Progress,
     evicted,
     is_missed,
+    is_stuck,
     next_eviction,
     postponed,
     was_injected,
@@ -47,6 +48,7 @@ This avoids spurious Events while the webhook is starting.
 """
 BUDGET: Final = "a PodDisruptionBudget does not allow it now"
 GIVEN_UP: Final = "the replacements of earlier pods got no sidecar either: check whether another webhook removes it"
+STUCK: Final = "the replacement of the previous pod is still Pending: `kubectl describe` of that pod says why"
 
 logger = logging.getLogger("leaderlease.operator.evictions")
 
@@ -138,8 +140,9 @@ class Evictions:
         if pods:
             self._leases[workload] = (pods[0].namespace, pods[0].injected)
         self._progress[workload] = progress
-        if progress.is_given_up and (left := next(filter(is_missed, pods), None)) is not None:
-            await self._report(workload, left, GIVEN_UP)
+        left = next(filter(is_missed, pods), None)
+        if left is not None and (progress.is_given_up or is_stuck(pods, progress, time.monotonic())):
+            await self._report(workload, left, GIVEN_UP if progress.is_given_up else STUCK)
         if pod is None or self._origins[pod.uid].was_injected or not self._is_candidate(pod):
             return
         async with self._slots:

@@ -13,6 +13,7 @@ from leaderlease.controller.injection.eviction_plan import (
     RETRY_MAX_S,
     Progress,
     evicted,
+    is_stuck,
     next_eviction,
     postponed,
     was_injected,
@@ -95,6 +96,19 @@ def test_ready_pod_is_not_evicted_until_the_previous_replacement_is_ready_or_tim
     assert next_eviction([B, starting], AFTER_A, READY_WAIT_S - 1)[0] is None
     assert next_eviction([B, starting], AFTER_A, READY_WAIT_S)[0] == B
     assert next_eviction([B, member("new", "injected")], AFTER_A, 1.0)[0] == B
+
+
+def test_ready_pod_is_not_evicted_while_the_previous_replacement_cannot_start() -> None:
+    """On a full cluster, a workload would otherwise lose one pod after the other."""
+    pods = [B, member("new", "injected", is_ready=False, is_pending=True)]
+    assert next_eviction(pods, AFTER_A, 10 * FORGET_S) == (None, AFTER_A)
+    assert [is_stuck(pods, AFTER_A, now_s) for now_s in (READY_WAIT_S - 1, READY_WAIT_S)] == [False, True]
+
+
+def test_pod_that_was_pending_before_the_eviction_does_not_hold_up_the_next_one() -> None:
+    older = member("older", "injected", is_ready=False, is_pending=True)
+    progress = evicted([A, B, older], Progress(), 0.0)
+    assert next_eviction([B, older, member("new", "injected")], progress, 1.0)[0] == B
 
 
 def test_unready_pod_is_evicted_without_waiting_for_ready_replacement() -> None:
