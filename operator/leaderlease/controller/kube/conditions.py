@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import Any, Final, Literal, NewType
+from typing import Any, Final, NewType
 
 import msgspec
 
@@ -121,15 +121,14 @@ class Reason(StrEnum):
 
 CopiedReason = NewType("CopiedReason", str)
 """A reason that comes from a stored object, such as its mode. This release may not know it."""
-AnyReason = Reason | SealReason | CopiedReason | Literal["Expired", "NotRenewed"]
-"""The literals here and in ``Condition.type`` are members of the enums, which ``pki/expiry.py`` gives as strings."""
+AnyReason = Reason | SealReason | CopiedReason
 _OWN: Final = frozenset(ConditionType)
 
 
 class Condition(msgspec.Struct, frozen=True):
     """The desired state of a Kubernetes status condition."""
 
-    type: ConditionType | Literal["CertificateExpiresSoon"]
+    type: ConditionType
     status: str
     reason: AnyReason
     message: str

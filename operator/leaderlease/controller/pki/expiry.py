@@ -21,7 +21,7 @@ from cryptography import x509
 
 from leaderlease.client.transport.endpoints import parse_endpoint
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType, Reason
 from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM
 from leaderlease.errors import ConfigError
@@ -30,7 +30,6 @@ from leaderlease.net.tls_dial import dial_options
 from leaderlease.net.tls_expiry import SOON_S, describe_expiry
 from leaderlease.net.tls_reload import PERIOD_S, ClientTls, Reloader
 
-CONDITION: Final = "CertificateExpiresSoon"
 ANNOTATION_MODE: Final = f"{GROUP}/tls-mode"
 """The LeaderQuorum annotation that holds the Helm chart's ``tls.mode`` value."""
 ANNOTATION_RENEW_BEFORE: Final = f"{GROUP}/renew-before"
@@ -81,9 +80,8 @@ def plan_expiry(
         return None
     sentences = [f"{name} {describe_expiry(ends_s, now_s)}." for name, ends_s in overdue.items()]
     sentences.append(_ADVICE.get(mode, "Renew it where you created it."))
-    return Condition(
-        CONDITION, TRUE, "Expired" if min(overdue.values()) <= now_s else "NotRenewed", " ".join(sentences)
-    )
+    reason = Reason.EXPIRED if min(overdue.values()) <= now_s else Reason.NOT_RENEWED
+    return Condition(ConditionType.CERTIFICATE_EXPIRES_SOON, TRUE, reason, " ".join(sentences))
 
 
 async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | None:

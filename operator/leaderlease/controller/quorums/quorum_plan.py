@@ -125,7 +125,7 @@ def _transition_key(before: StoredCondition) -> str:
 
 def _problem_events(body: Json, old: QuorumStatus, problems: Sequence[Condition], now: str) -> Iterator[Post]:
     for problem in problems:
-        if old.condition(ConditionType(problem.type)).reason != problem.reason:
+        if old.condition(problem.type).reason != problem.reason:
             # The name of the Event contains the version of the status, so a second try has the same name.
             key = f"{body['metadata']['resourceVersion']}.{zlib.crc32(problem.type.encode()):08x}"
             yield Post(
