@@ -210,7 +210,7 @@ def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
         is_terminating="deletionTimestamp" in metadata,
         is_disk_lost=is_disk_lost,
         started_s=max((seconds(one.get("startedAt")) for one in running), default=0.0),
-        trouble=trouble_of(status, now_s) if ready is None and not is_disk_lost else "",
+        trouble=trouble_of(body, now_s) if ready is None and not is_disk_lost else "",
         is_unwritable=is_unwritable(status),
         ip=status.get("podIP", ""),
         is_other_unready=is_other_unready,

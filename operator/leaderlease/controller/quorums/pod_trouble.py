@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.controller.kube.pods import containers_of
 from leaderlease.controller.kube.resource import container_statuses
 from leaderlease.errors import StorageError
 
@@ -31,16 +32,19 @@ def seconds(text: str | None) -> float:
     return datetime.datetime.fromisoformat(text).timestamp() if text else 0.0
 
 
-def trouble_of(status: Mapping[str, Any], now_s: float) -> str:
+def trouble_of(pod: Mapping[str, Any], now_s: float) -> str:
     """Return why an unready pod is failing, or an empty string if the cause is unknown.
 
     The result is a phrase that can follow the pod's name, such as "cannot be scheduled".
     """
+    status = pod.get("status") or {}
     for condition in status.get("conditions") or ():
         if condition.get("reason") == "Unschedulable":
             is_late = now_s >= seconds(condition.get("lastTransitionTime")) + SCHEDULED_S
             return f"cannot be scheduled: {_detail(condition)}" if is_late else ""
-    containers = container_statuses(status)
+    # After a change of the image, the status still has the one that ran before.
+    images = {one.get("name"): one.get("image") for one in containers_of(pod.get("spec") or {})}
+    containers = ({**one, "image": images.get(one.get("name"), one.get("image"))} for one in container_statuses(status))
     troubles = {one.get("name", CONTAINER): _container_trouble(one, now_s) for one in containers}
     others = (f"{trouble} (container {name})" for name, trouble in troubles.items() if trouble)
     return troubles.get(CONTAINER) or next(others, "")

@@ -44,13 +44,18 @@ def test_crash_looping_pod_is_reported_with_the_same_cause_while_it_restarts(
     key: str, state: Any, last: Any, age_s: float, expected: str
 ) -> None:
     status = {key: [{"image": "agent:x", "state": state, "lastState": last}]}
-    assert trouble_of(status, seconds(THEN) + age_s) == expected
+    assert trouble_of({"status": status}, seconds(THEN) + age_s) == expected
+
+
+def test_image_that_cannot_be_pulled_is_the_new_one_and_not_the_one_that_ran_before() -> None:
+    status = {"containerStatuses": [{"name": "node", "image": "agent:good", "state": waiting("ErrImagePull")}]}
+    assert trouble_of({"spec": {"containers": [{"name": "node", "image": "agent:x"}]}, "status": status}, 0) == NO_IMAGE
 
 
 def test_unschedulable_pod_is_reported_only_after_grace_period() -> None:
     status = {"conditions": [{"reason": "Unschedulable", "message": "0/3 nodes", "lastTransitionTime": THEN}]}
-    assert trouble_of(status, seconds(THEN) + 1) == ""
-    assert trouble_of(status, seconds(THEN) + SCHEDULED_S) == "cannot be scheduled: 0/3 nodes"
+    assert trouble_of({"status": status}, seconds(THEN) + 1) == ""
+    assert trouble_of({"status": status}, seconds(THEN) + SCHEDULED_S) == "cannot be scheduled: 0/3 nodes"
 
 
 def test_operator_recognizes_an_unwritable_volume_from_the_error_message_of_a_node() -> None:
@@ -68,4 +73,4 @@ def test_cause_is_read_from_a_json_log(frames: int) -> None:
     error = "OSError: no space"
     line = JsonLog(LINE_BYTES_MAX).encode(40, "python", error, fields={"traceback": "  a frame\n" * frames + error})
     state = {"terminated": {"exitCode": 1, "message": line.decode()[-2_048:]}}
-    assert trouble_of({"containerStatuses": [{"state": state}]}, 0) == f"exits with code 1: {error}"
+    assert trouble_of({"status": {"containerStatuses": [{"state": state}]}}, 0) == f"exits with code 1: {error}"
