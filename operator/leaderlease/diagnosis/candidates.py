@@ -117,7 +117,7 @@ def _is_injected(facts: Facts, pod: PodFacts) -> bool:
 def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
     """Return the state of a client that has asked a node, or None if its refusal no longer applies."""
     if not who.refusal:
-        ranks = "; it is not ready, so others come first" if who.is_unready else ""
+        ranks = "; it is not ready or belongs to a Job, so others come first" if who.is_unready else ""
         return Cause(causes.WAITING, f"waits for the lease{ranks}")
     spec = facts.spec
     pod = next((pod for pod in facts.pods or () if pod.uid == who.pod_uid), None)

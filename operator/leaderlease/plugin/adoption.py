@@ -21,7 +21,7 @@ from leaderlease.controller.kube.pods import Pod, lease_names, sidecar_state
 from leaderlease.controller.kube.resource import API_VERSION, LABEL_INJECT, LEADER_LEASE, Json
 from leaderlease.controller.kube.settings import OWN_LEASE
 from leaderlease.controller.kube.specs import Selector, declaration, lease_spec
-from leaderlease.controller.leases.facts import milliseconds
+from leaderlease.controller.kube.timestamps import milliseconds
 from leaderlease.conventions.endpoint import least_duration_s
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT

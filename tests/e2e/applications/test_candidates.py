@@ -2,9 +2,10 @@
 
 import pytest
 
-from e2e.harness import kube
+from e2e.harness import kube, plugin
 from e2e.harness.kube import Deploy
 from e2e.harness.reigns import boottime_ms
+from e2e.harness.work import IMAGE
 
 pytestmark = pytest.mark.slow
 
@@ -71,3 +72,25 @@ def test_pod_with_higher_priority_takes_over_the_lease(deploy: Deploy) -> None:
     assert not waits.believes
     assert after.pod != name
     assert app.journal.terms(began) == [leader.term, preferred.term, after.term]
+
+
+def test_job_that_shares_the_label_comes_last_although_it_has_waited_longest(deploy: Deploy) -> None:
+    """The operator names the successor of a deleted pod, and the nodes choose that of a crashed one."""
+    app = deploy(replicas=1)
+    container = {"name": "migrate", **IMAGE, "command": ["sleep", "infinity"]}
+    pod = {"restartPolicy": "Never", "terminationGracePeriodSeconds": 1, "containers": [container]}
+    template = {"metadata": {"labels": {"app": app.name, "leaderlease.dev/inject": app.name}}, "spec": pod}
+    metadata = {"name": "app-migrate", "namespace": app.namespace}
+    kube.apply({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": {"template": template}})
+    warned = ("events", "-n", app.namespace, "--field-selector=reason=SharesLease")
+    kube.until("its pod is warned", lambda: kube.get(*warned))
+    kube.until("it waits", lambda: "app-migrate" in plugin.run("why", app.lease).out)
+    kube.kubectl("scale", "deployment", app.name, "-n", app.namespace, "--replicas=4")
+    kube.kubectl("rollout", "status", "deployment", app.name, "-n", app.namespace)
+    app.wait_ready(4)
+
+    leader = app.may_lose()
+    kube.kubectl("delete", "pod", leader.pod, "-n", app.namespace)
+    second = app.journal.next_reign(leader.term)
+    assert second.term == leader.term + 1
+    assert app.crash(second).term == second.term + 1

@@ -89,6 +89,18 @@ def plan_wrong_options(pod: Pod, specs: Mapping[str, LeaseSpec], now: str) -> li
     return [pod_event(pod, reason="InjectionWarning", action="Inject", note=note, key="kind", now=now)]
 
 
+def plan_bystander(pod: Pod, lease: str, now: str) -> list[Post]:
+    """Return a warning Event if the pod is a bystander of ``lease``, which is empty if it is none."""
+    if not lease:
+        return []
+    note = (
+        f"the pod runs to completion, but competes with an application for {pod.namespace}/{lease}, and can keep that "
+        f"application from working; set its label {LABEL_INJECT} to 'false', or, if it needs the lease, its "
+        f"annotation {PREFIX}priority"
+    )
+    return [pod_event(pod, reason="SharesLease", action="Elect", note=note, key="shares", now=now)]
+
+
 def pod_event(pod: Pod, reason: str, action: str, note: str, key: str, now: str) -> Post:
     """Return an action that posts a warning Event about a pod. ``key`` is the suffix of the Event's name."""
     metadata = {"name": pod.name, "namespace": pod.namespace, "uid": pod.uid}

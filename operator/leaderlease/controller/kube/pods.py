@@ -72,6 +72,8 @@ class Pod(msgspec.Struct, frozen=True):
         is_direct: Whether it asks for credentials instead of a sidecar.
         failure: Why its application is not running, such as ``container app: CrashLoopBackOff``. Empty during an
             ordinary start, and once the pod is being deleted.
+        is_batch: Whether it runs to completion, like the pod of a Job.
+        has_priority: Whether an annotation gives it a priority in elections.
     """
 
     namespace: str
@@ -103,6 +105,8 @@ class Pod(msgspec.Struct, frozen=True):
     running_since: str = ""
     is_direct: bool = False
     failure: str = ""
+    is_batch: bool = False
+    has_priority: bool = False
 
     def address(self, family: str) -> str:
         """Return the pod's address for ``family`` (``IPv4`` or ``IPv6``), or an empty string if it has none."""
@@ -249,6 +253,8 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         running_since=_running_since(status, name),
         is_direct=_declines_sidecar(metadata),
         failure="" if "deletionTimestamp" in metadata else _failure(status, application),
+        is_batch=spec.get("restartPolicy") in ("Never", "OnFailure"),
+        has_priority=f"{GROUP}/priority" in (metadata.get("annotations") or {}),
     )
 
 

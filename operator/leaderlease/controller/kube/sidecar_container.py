@@ -32,6 +32,10 @@ class SidecarContainer(msgspec.Struct, frozen=True):
     serves: str = ""
     sets: dict[str, str] = {}
 
+    def has_keys(self, name: str) -> bool:
+        """Return whether the sidecar uses this name for a set of keys."""
+        return self.sets.get(name) == "locks"
+
     def has_shards(self, name: str) -> bool:
         """Return whether the sidecar uses this name for a set of shards."""
         return self.sets.get(name) == "shards"

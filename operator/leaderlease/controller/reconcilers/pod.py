@@ -9,7 +9,7 @@ from typing import Final
 from leaderlease.controller.actions import Evict, Label
 from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.injection.eviction_plan import is_missed
-from leaderlease.controller.injection.warnings import GRACE_S, plan_pod, plan_wrong_options
+from leaderlease.controller.injection.warnings import GRACE_S, plan_bystander, plan_pod, plan_wrong_options
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import Pod, pod_of
@@ -85,6 +85,7 @@ class PodReconciler:
         specs = {name: spec for name in existing if (spec := self.cache.spec((pod.namespace, name))) is not None}
         declared = {name for name in pod.injected - existing if await self._is_declared(f"{pod.namespace}/{name}")}
         posts = plan_pod(pod, existing | declared, is_injecting=self.settings.is_injecting, now=now_text())
+        posts += plan_bystander(pod, self.cache.shared_lease(pod), now_text())
         for post in (*posts, *plan_wrong_options(pod, specs, now_text())):
             told = post.body["metadata"]["name"]
             if told not in self._told:
