@@ -12,8 +12,8 @@ from leaderlease.version import __version__
 
 CertificateState = tuple[Mapping[str, float], bool]
 """When each certificate in use expires (Unix seconds, by kind), and whether the files on disk are invalid."""
-ReadDemand = Callable[[], Mapping[tuple[str, str], int]]
-"""A function that returns the number of pods without a leader, by the namespace and the name of their lease."""
+ReadPerLease = Callable[[], Mapping[tuple[str, str], int]]
+"""A function that returns the values of a gauge, by the namespace and the name of a lease."""
 ReadShards = Callable[[], Mapping[tuple[str, str], tuple[int, int]]]
 """A function that returns the numbers of held shards and of all shards, by the namespace and the name of their set."""
 
@@ -67,9 +67,15 @@ class Metrics:
         """Register gauges that are computed on each scrape. ``read`` returns (help text, value) pairs keyed by name."""
         self.registry.register(_Gauges(read))
 
-    def demand(self, read: ReadDemand) -> None:
+    def demand(self, read: ReadPerLease) -> None:
         """Register the gauge of the pods that have no leader."""
-        self.registry.register(_Demand(read))
+        text = "Pods that ask for the lease while nobody leads; 0 if somebody leads."
+        self.registry.register(_PerLease("leaderlease_pods_without_leader", text, read))
+
+    def repeats(self, read: ReadPerLease) -> None:
+        """Register the gauge of the leases whose terms repeat."""
+        text = "Highest term of the lease from before the quorum began to repeat terms."
+        self.registry.register(_PerLease("leaderlease_repeated_term", text, read))
 
     def shards(self, read: ReadShards) -> None:
         """Register the gauges of the sets of shards."""
@@ -80,16 +86,17 @@ class Metrics:
         self.registry.register(_Certificates(read))
 
 
-class _Demand(Collector):
-    def __init__(self, read: ReadDemand) -> None:
+class _PerLease(Collector):
+    def __init__(self, name: str, text: str, read: ReadPerLease) -> None:
+        self._name = name
+        self._text = text
         self._read = read
 
     def collect(self) -> Iterable[Metric]:
-        text = "Pods that ask for the lease while nobody leads; 0 if somebody leads."
-        pods = GaugeMetricFamily("leaderlease_pods_without_leader", text, labels=["namespace", "lease"])
-        for key, count in self._read().items():
-            pods.add_metric(key, count)
-        yield pods
+        gauge = GaugeMetricFamily(self._name, self._text, labels=["namespace", "lease"])
+        for key, value in self._read().items():
+            gauge.add_metric(key, value)
+        yield gauge
 
 
 class _Shards(Collector):

@@ -383,7 +383,8 @@ spec:
                     podUID: {type: string, description: 'UID of the leader''s pod.'}
                     nodeName: {type: string, description: 'Kubernetes node of the leader''s pod.'}
                 cause: {type: string, description: 'Why nobody leads, or why the leader is unknown, such as LabelTypo or NoMajority. The conditions have the details. Absent while there is a leader, unless its application has exited or cannot start.'}
-                term: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Term of the latest grant, which is the fencing token. It never falls.'}
+                term: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Term of the latest grant, which is the fencing token. It never falls, so it is above the term of the holder while terms repeat.'}
+                repeatedTerm: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Highest term from before the quorum began to repeat terms, as after a restore of its disks. Absent unless the condition TermsRepeat is true.'}
                 acquireTime: {type: string, format: date-time, description: 'Time of the grant. Absent while there is no holder.'}
                 transitions: {type: integer, format: int64, minimum: 0, description: 'Number of grants since this object was created.'}
                 held: {type: string, description: 'How many of the shards have an owner, for example 15/16. Read every 10 seconds, like the condition FullyOwned. Absent while unknown.'}

@@ -20,6 +20,8 @@ from collections.abc import Callable
 from itertools import count
 from typing import Final
 
+from msgspec.structs import replace
+
 from leaderlease.client.sdk import Client
 from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition
 from leaderlease.controller.connections.unconfirmed import UnconfirmedChange, again_in_s, resolve, with_expiry
@@ -176,7 +178,8 @@ class LeaseHistories:
         if self.get(name) != before:
             return  # A decision or a later read has superseded this read.
         if info is not None and info.state == "in transition" and before == EMPTY:
-            self._store_listed(name, listed)  # One node's view is more accurate than "never held".
+            # One node's view is more accurate than "never held".
+            self._store_listed(name, listed and _without_nonce(listed))
         history, change = resolve(
             self.get(name),
             UnconfirmedChange(self._unconfirmed.get(name, UnconfirmedChange()).end),
@@ -237,6 +240,11 @@ class LeaseHistories:
                         return
                     self._unconfirmed[name] = change
             await asyncio.sleep(again_in_s(info, attempts))
+
+
+def _without_nonce(info: LeaseInfo) -> LeaseInfo:
+    """Hide which grant one node has accepted. It may never be chosen, and must not look like a repeated term then."""
+    return replace(info, holder=info.holder and replace(info.holder, nonce=""))
 
 
 def _matches_history(history: LeaseHistory, term: int, holder: Holder | None) -> bool:

@@ -7,6 +7,7 @@
 - A term recorded as ended is reopened only if it must have been renewed. A restarted node resets its expiry timers even
   for expired terms, which makes those terms appear to be held.
 - A lease that is unknown to the majority has been removed by a compaction or a recovery, so its term is over.
+- A majority with a lower term than the history was restored from a backup. The history then begins again.
 """
 
 from typing import Final
@@ -14,7 +15,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.backoff import doubled
-from leaderlease.controller.connections.quorum_view import LeaseHistory, apply_info, apply_transition, end_term
+from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition, end_term
 from leaderlease.wire.session import LeaseInfo, Transition
 
 AGAIN_MIN_S: Final = 0.05
@@ -64,10 +65,12 @@ def resolve(
         return end_term(with_expiry(history, change)), None
     if info.state == "in transition":
         return history, change
+    if 0 < info.term < history.term:
+        return apply_info(EMPTY, info), None
     if info.holder is None or info.term > history.term:
         history = with_expiry(history, change)
     after = apply_info(history, info)
-    if info.holder is None or info.duration_ms is None or info.term < history.term:
+    if info.holder is None or info.duration_ms is None:
         return after, None
     has_ended = history.term == info.term and history.holder is None
     if not has_ended and (change.end is None or change.end.term != info.term):

@@ -30,6 +30,8 @@ class ConditionType(StrEnum):
     """Appears only on a LeaderLease with ``replaces``."""
     MIRROR_TAKEN = "MirrorTaken"
     """Appears only while the Lease with the name of a LeaderLease is used for another election."""
+    TERMS_REPEAT = "TermsRepeat"
+    """Appears only while the status has a ``repeatedTerm``."""
     FULLY_OWNED = "FullyOwned"
     """Appears only on a LeaderLease with ``shards``. A set has no ``LeaderElected``."""
     WRITE_FAILED = "WriteFailed"
@@ -89,6 +91,7 @@ class Reason(StrEnum):
     NAME_TAKEN = "NameTaken"
     POD_NOT_READY = "PodNotReady"
     ANOTHER_ELECTION = "AnotherElection"
+    QUORUM_WENT_BACK = "QuorumWentBack"
 
     # A LeaderQuorum.
     STARTING = "Starting"

@@ -60,6 +60,13 @@ def test_false_expiry_of_a_permanent_lock_is_corrected_immediately() -> None:
     )
 
 
+def test_history_begins_again_if_a_majority_has_a_lower_term() -> None:
+    """Otherwise an operator that outlasts a restore would route to the former holder until the terms catch up."""
+    restored = replace(SAYS_HELD, term=2, holder=B)
+    assert resolve(HELD, UnconfirmedChange(), restored, 0.0) == (LeaseHistory((Term(2, B, 100),)), None)
+    assert resolve(HELD, UnconfirmedChange(), replace(SAYS_VACANT, term=2), 0.0)[0].holder is None
+
+
 def test_lease_unknown_to_majority_has_no_holder() -> None:
     assert resolve(HELD, UnconfirmedChange(), None, 0.0) == (LeaseHistory((Term(4, A, 100, 0, "Unknown"),)), None)
     assert resolve(EMPTY, UnconfirmedChange(), None, 0.0) == (EMPTY, None)

@@ -7,7 +7,6 @@ import pytest
 
 from leaderlease.controller.attempts import Failure, Target
 from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, QuorumView, Term
-from leaderlease.controller.kube.resource import LEASE
 from leaderlease.controller.leases.observed import Observed
 from support.observations import (
     AT_MS,
@@ -20,10 +19,8 @@ from support.observations import (
     held,
     holder,
     observed,
-    of,
     plan,
     pod,
-    reasons,
     status,
 )
 
@@ -142,27 +139,9 @@ def test_times_in_the_history_are_never_rewritten() -> None:
     assert plan(msgspec.structs.replace(seen, history=other)) == []
 
 
-def test_history_is_reset_when_quorum_is_recreated() -> None:
-    """Term 1 of the new quorum is a different grant, so it gets its own timestamps and Events."""
-    older = Term(1, holder(), AT_MS, AT_MS + 5, "Released")
-    seen = done(observed(held("billing-1", 2, older), pods=(pod(), pod("billing-1"))))
-    assert [one["term"] for one in seen.body["status"]["history"]] == [2, 1]
-    nobody = msgspec.structs.replace(seen, history=EMPTY, holder_pod=None)
-    assert (status(nobody)["term"], status(nobody)["transitions"]) == (2, 1), (
-        "the new quorum has not granted the lease yet"
-    )
-    anew = LeaseHistory((Term(1, msgspec.structs.replace(holder(), nonce="f" * 32), AT_MS + 60_000),))
-    seen = msgspec.structs.replace(seen, history=anew, holder_pod=pod())
-    found = status(seen)
-    assert found["acquireTime"] == "2026-01-01T00:01:00.000Z"
-    assert [(one["term"], one["acquireTime"], one.get("reason")) for one in found["history"]] == [
-        (1, found["acquireTime"], None)
-    ]
-    assert (found["term"], found["transitions"]) == (1, 2)
-    (mirror,) = of(LEASE, plan(seen))
-    assert mirror.body["spec"]["acquireTime"] == "2026-01-01T00:01:00.000000Z"
-    assert reasons(seen) == ["LeaderElected"]
-    assert plan(done(seen)) == []
+def test_ready_condition_of_a_lease_without_pods_names_the_field_that_ends_the_wait() -> None:
+    messages = {one["type"]: one["message"] for one in status(WORLDS["never requested"])["conditions"]}
+    assert "spec.readyWhen" in messages["Ready"]
 
 
 def test_status_does_not_expose_holder_nonce() -> None:
