@@ -149,7 +149,9 @@ def never_refused(controllers: Callable[[Times], Controller]) -> Iterator[None]:
     for one in leaders:
         one.until_it_writes(BACKOFF_MAX_S)
         assert one.refusals() == 0
-        assert "write gate" not in one.endpoint.output
+        # Only the start may mention the gate. Any later line is about requests that it has cut.
+        (announcement,) = (line for line in one.endpoint.output.splitlines() if "write gate" in line)
+        assert announcement.endswith("the write gate is on")
         print(f"{len(one.stored())} writes were stored")
     assert [one.endpoint.report()["term"] for one in leaders] == terms
 
