@@ -5,10 +5,12 @@
   leader.
 - The file lock is reported as free only while the sidecar holds it exclusively. A restarted application therefore
   acquires the lock only after the old term is over, and never observes that term.
-- System calls run in background threads, because a file system can hang.
+- Each check has a thread of its own, because a file system can hang. One thread for all would be cheaper, but a hung
+  check would then stop the others. The thread repeats the check, and wakes the event loop only if it has news.
 - Linux lists listeners first, so a check begins with the top of each table. Only a search of the whole tables shows
   that a port is closed: gVisor lists sockets in any order, and Linux skips a listener if an earlier one closes during
   the read.
+- While the port is open, a cheaper lookup confirms that. Only the tables ever show a change.
 """
 
 import asyncio
@@ -17,14 +19,16 @@ import fcntl
 import itertools
 import logging
 import os
+import threading
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from leaderlease.background.worker import Worker
 from leaderlease.conventions.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.errors import ConfigError
+from leaderlease.sidecar.sock_diag import finds_listener
 
 POLL_S: Final = 0.2
 """Polling interval for the application's port, the lock file (while it is unlocked) and the ``terminating`` file."""
@@ -38,7 +42,28 @@ READ_BYTES: Final = 128
 A larger read would make the kernel also scan the connections of the entire host.
 """
 
+News = TypeVar("News")
+
 log = logging.getLogger(__name__)
+
+
+async def poll(worker: Worker, look: Callable[[], News | None]) -> News:
+    """Call ``look`` in the worker's thread, now and then every ``POLL_S``, and return its first result other than None.
+
+    An exception from ``look`` ends the polling, and is raised here. A cancellation also ends it, and does not wait for
+    a call that hangs. The worker runs no other job until the polling has ended.
+    """
+    awaited = threading.Lock()  # held for as long as the caller waits
+
+    def repeat() -> News | None:
+        while (news := look()) is None and not awaited.acquire(timeout=POLL_S):
+            pass
+        return news
+
+    with awaited:
+        news = await worker.call(repeat)
+    assert news is not None
+    return news
 
 
 def is_listening(port: int) -> bool:
@@ -82,10 +107,22 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
     was_open: bool | None = None
     is_failing = False
     worker = Worker("app-port")
-    for poll in itertools.count():
-        look = partial(_search, port, is_whole=poll % POLLS_PER_WHOLE_SEARCH == 0)
+    polls = itertools.count()
+    is_lookup_useful = False
+
+    def look() -> bool | None:
+        nonlocal is_lookup_useful
+        if is_lookup_useful and finds_listener(port):
+            return None
+        # Do not repeat a lookup that has failed: each one may make the host load a module, or write to its audit log.
+        is_lookup_useful = False
+        is_whole = next(polls) % POLLS_PER_WHOLE_SEARCH == 0
+        is_open = _search(port, is_whole=is_whole) if was_open is False else is_listening(port)
+        return is_open if is_open != was_open or is_failing else None
+
+    while True:
         try:
-            is_open = await (worker.call(look) if was_open is False else is_port_open(port, worker))
+            is_open = await poll(worker, look)
         except (OSError, ValueError) as error:
             if not is_failing:
                 log.warning(
@@ -99,7 +136,7 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
             is_failing = False
             if is_open != was_open:
                 log.info("the application's port %d is %s", port, "open" if is_open else "not open")
-                was_open = is_open
+                was_open = is_lookup_useful = is_open
                 report(is_open)
         await asyncio.sleep(POLL_S)
 
@@ -136,26 +173,34 @@ class LockFile:
         """Report whether the application holds the file lock, at startup and after each change."""
         worker = Worker("lock-file")
         while True:
-            is_free_reported = not self._is_report_due
-            if not await worker.call(partial(self._try_lock, keeps=not is_free_reported)):
+            if await poll(worker, self._look):
                 log.info("the application holds the lock file")
                 self.is_held = True
                 self._is_report_due = True
-                is_free_reported = False
                 await report(True)
                 await worker.call(partial(fcntl.flock, self._handle, fcntl.LOCK_EX))
                 self.is_held = False
-            if not is_free_reported:
-                # If the file was replaced, the application may hold the new one, and this lock proves nothing.
-                if await worker.call(self._is_current):
-                    self._is_report_due = False
-                    await report(False)
-                await worker.call(partial(fcntl.flock, self._handle, fcntl.LOCK_UN))
+            # If the file was replaced, the application may hold the new one, and this lock proves nothing.
+            if await worker.call(self._is_current):
+                self._is_report_due = False
+                await report(False)
+            await worker.call(partial(fcntl.flock, self._handle, fcntl.LOCK_UN))
             await asyncio.sleep(POLL_S)
 
     def report_again(self) -> None:
         """Make the next check report a free lock even if that is no change."""
         self._is_report_due = True
+
+    def _look(self) -> bool | None:
+        """Return whether the application holds the lock, or None if it is free and no report of that is due.
+
+        After False, this process holds the lock.
+        """
+        # Read this only once. A report that becomes due during the check needs a new check, which keeps the lock.
+        is_due = self._is_report_due
+        if not self._try_lock(keeps=is_due):
+            return True
+        return False if is_due else None
 
     def _try_lock(self, *, keeps: bool) -> bool:
         """Try to lock the file without blocking, and return whether the lock was free.
@@ -207,5 +252,5 @@ class StopHook:
 
     async def wait(self) -> None:
         """Wait until the hook has run."""
-        while not await self.has_run():  # noqa: ASYNC110
-            await asyncio.sleep(POLL_S)
+        # The polling would occupy the other worker. ``has_run`` needs that one, so that it cannot overtake ``reset``.
+        await poll(Worker("termination"), lambda: os.access(self._path, os.F_OK) or None)

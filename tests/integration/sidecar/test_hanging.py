@@ -31,6 +31,17 @@ from support.wrappers import Runs, end, next_line
 Hang = Callable[[Path], HangingFile]
 SHORT, LONG = ("--duration", SHORT_LEASE), ("--duration", "10m")
 WAITS = ("sh", "-c", "echo $LEASE_TERM; read line")
+HANGING_CHECKS = """
+import os, sys, threading
+
+def hang(event, arguments):
+    name = threading.current_thread().name
+    if (name, event) in {("app-port", "open"), ("lock-file", "fcntl.flock")} and os.path.exists(os.environ["HANG"]):
+        os.write(2, f"{name} hangs\\n".encode())
+        threading.Event().wait()
+
+sys.addaudithook(hang)
+"""
 
 
 @pytest.fixture
@@ -85,6 +96,21 @@ def test_sidecar_renews_lease_and_serves_requests_while_file_writes_hang(
     for file in files:
         file.close()
     until("the file is current", lambda: json.loads(sidecar.file.read_text())["valid_until_boottime_ms"] > boot_ms())
+
+
+@pytest.mark.slow
+def test_sidecar_renews_lease_and_exits_while_checks_of_port_and_lock_file_hang(
+    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text(HANGING_CHECKS)
+    watched = ("--lock-file", str(tmp_path / "lock"), "--app-port", str(free_ports(1)[0]))
+    sidecar = sidecars.make("pod-a", "checks", *SHORT, *watched)
+    sidecar.variables |= {"PYTHONPATH": str(tmp_path), "HANG": str(tmp_path / "hang")}
+    sidecar.start().until_leader()
+    (tmp_path / "hang").touch()
+    until("both hang", lambda: "app-port hangs" in sidecar.output and "lock-file hangs" in sidecar.output)
+    _renews(nodes, "test/checks")
+    assert sidecar.stop() == 0
 
 
 def test_h23_lease_is_not_released_on_shutdown_while_leader_file_still_reports_leadership(

@@ -26,6 +26,7 @@ def tables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]
     for table in made:
         _write(table, CONNECTION)
     monkeypatch.setattr(signs, "TABLES", made)
+    monkeypatch.setattr(signs, "finds_listener", lambda _: False)
     return made
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +10,7 @@ import pytest
 
 import leaderlease
 from leaderlease.http.messages import HttpError, Request, Stream
-from leaderlease.sidecar import agent, file
+from leaderlease.sidecar import agent, file, signs
 from leaderlease.sidecar.api.leases import Api
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.lease import events
@@ -99,10 +99,18 @@ class Pod:
         await asyncio.sleep(SETTLE_S)
 
 
+async def _poll_in_virtual_time(_: object, look: Callable[[], Any]) -> Any:
+    """Replace the thread that polls in real time, because virtual time stands still while a thread works."""
+    while (news := look()) is None:  # noqa: ASYNC110
+        await asyncio.sleep(signs.POLL_S)
+    return news
+
+
 @pytest.fixture
 async def unstarted(virtual_time: VirtualTime, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> AsyncIterator[Pod]:
     monkeypatch.setattr(agent, "system_clock", lambda: (clock, 0))
     monkeypatch.setattr(agent, "Worker", lambda _: SlowDisk())
+    monkeypatch.setattr(signs, "poll", _poll_in_virtual_time)
     cluster = ServedCluster(virtual_time)
     await cluster.listen()
     made = Pod(cluster, await cluster.client("admin", endpoint("1")), tmp_path)

@@ -170,4 +170,10 @@ MUTANTS = (
     Mutant("a release does not wait for the status file", "H23", "Wrapper._remove_status",
            "(self._deadline_ms - boot_ms()) / 1000", "0",
            ("test_h23_wrapper_keeps_the_lease_until_the_deadline_if_deleting_the_status_file_hangs",)),
+    Mutant("an earlier check of the lock file answers a later request", "H23", "LockFile._look",
+           "False if is_due else None", "False if self._is_report_due else None",
+           ("test_h23_lock_that_was_free_before_a_report_became_due_is_not_reported_as_free",)),
+    Mutant("a lock file is reported as free while the application can lock it", "H23", "LockFile._look",
+           "keeps=is_due", "keeps=False",
+           ("test_h23_free_lock_is_reported_again_on_request_while_the_sidecar_holds_it",)),
 )  # fmt: skip
