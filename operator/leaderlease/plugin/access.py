@@ -70,6 +70,7 @@ async def connect(
                 token=token,
                 has_all_nodes=True,
                 advise=Adviser(kubectl, quorum),
+                how_to_declare="`kubectl apply` for the LeaderLease {}".format,
                 forwards=forwards,
             )
             connection = dataclasses.replace(connection, opening_s=await _open_forwards(connection, stack))

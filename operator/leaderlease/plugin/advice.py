@@ -17,7 +17,6 @@ _OFFERED: Final = re.compile(
     r"(?=(?:get|why|status|transfer|verify|quorum (?:members|status|replace|compact|confirm-locks))\b)"
 )
 _OPERATORS_JOB: Final = re.compile(r"`leaderlease quorum (recover|add|remove)\b[^`]*`")
-_DECLARE: Final = re.compile(r"`leaderlease declare (\S+)`")
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +31,6 @@ class Adviser:
         quorum = [] if self.quorum == DEFAULT else [f"--quorum={self.quorum}"]
         plugin = shlex.join(["kubectl", "leaderlease", *self.kubectl.flags, *quorum])
         text = text.replace("`leaderlease get`", "`leaderlease get -A`")
-        text = _DECLARE.sub(r"`kubectl apply` for the LeaderLease \1", text)
         text = _OPERATORS_JOB.sub(lambda found: f"`{self.instead_of(found[1])}`", text)
         return _OFFERED.sub(lambda _: f"{plugin} ", text)
 

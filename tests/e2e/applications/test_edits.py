@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from e2e.harness import kube
+from e2e.harness import kube, plugin
 from e2e.harness.journal import Line
 from e2e.harness.kube import App, Deploy
 from e2e.harness.reigns import boottime_ms
@@ -69,6 +69,7 @@ def test_elections_resume_with_a_higher_term_when_a_deleted_lease_is_recreated(d
     app = deploy()
     leader, body = app.leader(), app.leaderlease()
     kube.kubectl("delete", "ll", app.name, "-n", app.namespace)
+    kube.until("it is withdrawn", lambda: "`kubectl apply`" in plugin.run("transfer", app.lease, "--to", "none").err)
     assert_nobody_follows(app, leader)
     metadata = {"name": app.name, "namespace": app.namespace}
     kube.kubectl("create", "-f", "-", stdin=json.dumps({**body, "metadata": metadata}))

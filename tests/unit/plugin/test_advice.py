@@ -14,7 +14,6 @@ from leaderlease.plugin.kubectl import Kubectl
         ("to step down: leaderlease transfer a/b", "to step down: kubectl leaderlease transfer a/b"),
         ("next: `leaderlease quorum add node-3`", "next: `kubectl scale leaderquorum default --replicas=N`"),
         (f"lost: `{recover_command('UUID')}`", "lost: `kubectl describe leaderquorum default`"),
-        ("Run `leaderlease declare a/b`, then", "Run `kubectl apply` for the LeaderLease a/b, then"),
         ("see `leaderlease help disks`", "see `leaderlease help disks`"),
         ("the lease a/leaderlease status", "the lease a/leaderlease status"),
     ],
