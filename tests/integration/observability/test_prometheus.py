@@ -13,7 +13,7 @@ NO_API_SERVER = "the operator runs with an API server only"
 NO_TLS = "this quorum runs without TLS"
 RARE = "it takes a minute, or nothing of that kind happened"
 WITHOUT_DATA = {
-    r"leaderlease_(reconcile|api|injections|host|pods|operator)_.*": NO_API_SERVER,
+    r"leaderlease_(reconcile|api|injections|host|pods|repeated|operator)_.*": NO_API_SERVER,
     r"leaderlease_certificate_.*": NO_TLS,
     panels.RARE.pattern: RARE,
 }
