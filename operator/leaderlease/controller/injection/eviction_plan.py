@@ -6,7 +6,7 @@
 - Each workload has one pod evicted at a time. The next eviction waits until the replacement exists and has a sidecar. A
   ready pod is evicted only after the previous replacement is also ready. This wait has a timeout, because some pods
   become ready only as leader. It has none while the replacement is Pending, as on a full cluster: the workload would
-  lose all its pods.
+  lose all its pods. Only for its first pod with a sidecar does a second pod make room, or nobody could ever lead.
 - A replacement without a sidecar counts as a failure. The delay increases after each failure, and evictions for the
   workload stop when the failure limit is reached.
 - A blocked eviction is retried with backoff.
@@ -115,13 +115,20 @@ def next_eviction(pods: Sequence[Pod], progress: Progress, now_s: float) -> tupl
         if any(pod.sidecar == "wanted" for pod in new):
             pause_s = FAILURE_PAUSES_S[min(progress.failures, len(FAILURE_PAUSES_S) - 1)]
             return None, Progress(failures=progress.failures + 1, due_s=now_s + pause_s)
-        is_starting = any(pod.is_pending or (not pod.is_ready and waited_s < READY_WAIT_S) for pod in new)
-        if missed and missed[0].is_ready and is_starting:
+        is_starting = waited_s < READY_WAIT_S and not all(pod.is_ready for pod in new)
+        is_blocked = any(pod.is_pending for pod in new) and not _is_only_candidate_without_room(pods)
+        if missed and missed[0].is_ready and (is_starting or is_blocked):
             return None, progress
         progress = Progress()
     if not missed:
         return None, None
     return None if progress.is_given_up or now_s < progress.due_s else missed[0], progress
+
+
+def _is_only_candidate_without_room(pods: Sequence[Pod]) -> bool:
+    """Return whether just one pod has a sidecar, and it has no host. With a host, it waits for something else."""
+    hosts = [pod.node for pod in pods if pod.sidecar != "wanted" and not (pod.is_terminating or pod.is_over)]
+    return hosts == [""]
 
 
 def is_stuck(pods: Sequence[Pod], progress: Progress, now_s: float) -> bool:

@@ -105,6 +105,18 @@ def test_ready_pod_is_not_evicted_while_the_previous_replacement_cannot_start() 
     assert [is_stuck(pods, AFTER_A, now_s) for now_s in (READY_WAIT_S - 1, READY_WAIT_S)] == [False, True]
 
 
+def test_second_pod_makes_room_for_the_first_candidate_but_no_third_one() -> None:
+    """The sidecar's request makes a replacement larger than the pod that it replaces."""
+    first, second = (member(name, "injected", is_ready=False, is_pending=True, node="") for name in ("one", "two"))
+    third = member("web-11")
+    progress = evicted([A, B, third], Progress(), 0.0)
+    assert next_eviction([B, third, first], progress, READY_WAIT_S - 1)[0] is None
+    assert next_eviction([B, third, first], progress, READY_WAIT_S)[0] == B
+    progress = evicted([B, third, first], Progress(), READY_WAIT_S)
+    for one in (first, member("one", "injected")):
+        assert next_eviction([third, one, second], progress, FORGET_S)[0] is None
+
+
 def test_pod_that_was_pending_before_the_eviction_does_not_hold_up_the_next_one() -> None:
     older = member("older", "injected", is_ready=False, is_pending=True)
     progress = evicted([A, B, older], Progress(), 0.0)
