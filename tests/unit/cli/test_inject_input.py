@@ -302,6 +302,11 @@ REFUSED_SPECS = [
         "- name: b",
     ),
     (ENDPOINT, {"volumes": [{"name": "a"}, {"name": "leaderlease-api-access"}]}, "- name: leaderlease-api-access"),
+    (
+        {"resources-requests-cpu": "5"},
+        {"resources": {"limits": {"cpu": "1"}}},
+        "leaderlease.dev/resources-requests-cpu:",
+    ),
     (ENDPOINT, {"automountServiceAccountToken": False}, "leaderlease.dev/lease-endpoint:"),
     (
         ENDPOINT,
@@ -334,6 +339,12 @@ def refused_line(run_inject: Cli, annotations: dict[str, str], spec: dict[str, A
 @pytest.mark.parametrize("annotations", REFUSED_ANNOTATIONS, ids=",".join)
 def test_error_names_the_line_of_the_refused_annotation(run_inject: Cli, annotations: dict[str, str]) -> None:
     assert refused_line(run_inject, annotations, {}).startswith(f"leaderlease.dev/{[*annotations][-1]}:")
+
+
+def test_injection_label_among_the_annotations_is_named_as_a_label(run_inject: Cli) -> None:
+    metadata = {"labels": {"leaderlease.dev/inject": "billing"}, "annotations": {"leaderlease.dev/inject": "false"}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [{"name": "app"}]}}
+    refused(run_inject(yaml.safe_dump(pod)), 2, "must be a label")
 
 
 @pytest.mark.parametrize("label", ["true", "A"])

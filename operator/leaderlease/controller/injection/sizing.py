@@ -20,11 +20,11 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.controller.injection.places import ANNOTATIONS, annotation_path
 from leaderlease.controller.kube.pods import containers_of
 from leaderlease.controller.kube.resource import GROUP, Json
 from leaderlease.controller.kube.specs import Requirement, Selector
-from leaderlease.errors import ConfigError
-from leaderlease.manifest.workloads import value_at
+from leaderlease.manifest.workloads import BadField, value_at
 
 MIB: Final = 2**20
 NAMES: Final = ("cpu", "memory")
@@ -141,7 +141,7 @@ def fit(
         needs: The limits that this kind of sidecar needs.
 
     Raises:
-        ConfigError: No values satisfy all constraints.
+        BadField: No values satisfy all constraints.
     """
     demanded = _required_by_quotas(spec, policies.quotas, "NotBestEffort")
     is_best_effort = not any(_amount(one, kind, name) for one in _all_resources(spec) for kind, name in _FIELDS)
@@ -212,10 +212,11 @@ def _nearest(
             request += bounds.exceeds_ratio(request, limit)
         request = min(request, limit)
     if not bounds.accepts(request, limit) or (limit is not None and limit < lowest):
-        raise ConfigError(
+        raise BadField(
+            next((annotation_path(f"{GROUP}/{key}") for key in keys if key in fixed), ANNOTATIONS),
             f"annotations {GROUP}/{keys[0]} and {keys[1]}: the sidecar's {name} resources do not satisfy the "
             f"constraints ({', '.join(_allowed(name, bounds))}). The limit must be unset or at least "
-            f"{_text(name, needs.lowest[name])}; set both annotations to allowed values, or relax the constraints"
+            f"{_text(name, needs.lowest[name])}; set both annotations to allowed values, or relax the constraints",
         )
     return request, limit
 
