@@ -31,8 +31,9 @@ def repeat_condition(seen: Observed) -> Condition | None:
     if (highest := repeated_term(seen)) is None:
         return None
     message = (
-        f"quorum {seen.spec.quorum!r} repeats terms up to {highest}, so they no longer fence former leaders: its disks "
-        "were restored, or it was created again. Next: leaderlease help LeaderLeaseTermsRepeat"
+        f"quorum {seen.spec.quorum!r} repeats terms, those of this lease up to {highest}, so they no longer fence "
+        "former leaders: its disks were restored, or it was created again. "
+        "Next: leaderlease help LeaderLeaseTermsRepeat"
     )
     return Condition(ConditionType.TERMS_REPEAT, TRUE, Reason.QUORUM_WENT_BACK, message)
 

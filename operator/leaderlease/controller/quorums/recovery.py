@@ -93,7 +93,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
             return ""
         return (
             f"{ANNOTATION_GIVE_UP}={self.verdict.value} was refused, and never takes effect: {self.verdict.refusal}. "
-            f"Remove the annotation; or, if a majority is lost: {self.command}"
+            f"If all disks were restored, its value must end in /{RESTORED}. Otherwise remove the annotation; or, if a "
+            f"majority is lost: {self.command}"
         )
 
 
