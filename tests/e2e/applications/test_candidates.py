@@ -94,3 +94,14 @@ def test_job_that_shares_the_label_comes_last_although_it_has_waited_longest(dep
     second = app.journal.next_reign(leader.term)
     assert second.term == leader.term + 1
     assert app.crash(second).term == second.term + 1
+
+    # Without a ready pod of the application, the Job wins. That is reported, with a command that helps.
+    kube.kubectl("scale", "deployment", app.name, "-n", app.namespace, "--replicas=0")
+    holder = ("get", "leaderlease", app.name, "-n", app.namespace, "-o")
+    kube.until("the Job leads", lambda: "app-migrate" in kube.kubectl(*holder, "jsonpath={.status.holder.identity}"))
+    term = int(kube.kubectl(*holder, "jsonpath={.status.term}"))
+    kube.kubectl("scale", "deployment", app.name, "-n", app.namespace, "--replicas=1")
+    kube.kubectl("rollout", "status", "deployment", app.name, "-n", app.namespace)
+    kube.until("why advises", lambda: f"transfer {app.lease}" in plugin.run("why", app.lease).out)
+    assert plugin.run("transfer", app.lease).code == 0
+    assert app.journal.next_reign(term).term == term + 1

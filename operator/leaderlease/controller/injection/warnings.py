@@ -95,8 +95,8 @@ def plan_bystander(pod: Pod, lease: str, now: str) -> list[Post]:
         return []
     note = (
         f"the pod runs to completion, but competes with an application for {pod.namespace}/{lease}, and can keep that "
-        f"application from working; set its label {LABEL_INJECT} to 'false', or, if it needs the lease, its "
-        f"annotation {PREFIX}priority"
+        f"application from working; in the template of its Job, set the label {LABEL_INJECT} to 'false', or, if "
+        f"it needs the lease, the annotation {PREFIX}priority, and create the Job again"
     )
     return [pod_event(pod, reason="SharesLease", action="Elect", note=note, key="shares", now=now)]
 

@@ -90,6 +90,7 @@ class Reason(StrEnum):
     SET_MISMATCH = causes.SET_MISMATCH
     NAME_TAKEN = "NameTaken"
     POD_NOT_READY = "PodNotReady"
+    SHARES_LEASE = "SharesLease"
     ANOTHER_ELECTION = "AnotherElection"
     QUORUM_WENT_BACK = "QuorumWentBack"
 

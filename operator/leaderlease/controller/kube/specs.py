@@ -76,6 +76,11 @@ class Candidates(msgspec.Struct, frozen=True, rename="camel"):
     pod_selector: Selector | None = None
     service_account_names: tuple[str, ...] = ()
 
+    def admits(self, pod: Pod) -> bool:
+        """Return whether the pod has the required labels and service account."""
+        is_selected = self.pod_selector is None or self.pod_selector.matches(pod.labels)
+        return is_selected and (not self.service_account_names or pod.account in self.service_account_names)
+
 
 class Preference(msgspec.Struct, frozen=True, rename="camel"):
     """A LeaderLease's ``spec.preference``, which determines the preferred candidate in an election."""

@@ -95,6 +95,7 @@ class Observer:
             seen,
             pods=tuple(pod for pod in pods if self._cache.owner_of(pod) == name),
             holder_pod=holder_pod,
+            bystanders=self._cache.bystanders(namespace),
             lease=wanted.get((LEASE, name)),
             service=_child_of_kind(wanted, SERVICE),
             endpoints=_child_of_kind(wanted, ENDPOINT_SLICE),

@@ -10,10 +10,11 @@ from leaderlease.controller.injection.warnings import plan_bystander
 from leaderlease.controller.kube.bystanders import bystanders
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import Pod, pod_of
-from leaderlease.controller.kube.resource import POD, Json
-from leaderlease.controller.leases.handover import successor
+from leaderlease.controller.kube.resource import LEADER_LEASE, POD, Json
+from leaderlease.controller.kube.specs import lease_spec
+from leaderlease.controller.leases.handover import Known, decide
 from support.controller import Listener, RecordingQueue
-from support.observations import NOW
+from support.observations import NOW, condition, held, observed
 from support.pods import INJECTION, make
 
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}
@@ -32,11 +33,17 @@ def pod(name: str, policy: str = "Always", **more: Any) -> Pod:
 
 
 APP, JOB = replace(pod("web-1"), workload="deployment/web"), pod("migrate", "Never")
+NO_JOBS = {"candidates": {"podSelector": {"matchExpressions": [{"key": "job", "operator": "DoesNotExist"}]}}}
+ONLY_JOBS = {"candidates": {"podSelector": {"matchExpressions": [{"key": "job", "operator": "Exists"}]}}}
+
+
+def among(*pods: Pod, spec: Json | None = None) -> dict[str, str]:
+    return bystanders(pods, lambda _: spec and lease_spec({"spec": spec}))
 
 
 @pytest.mark.parametrize("job", [JOB, pod("migrate", "OnFailure"), pod("migrate", "Never", shards="billing")])
 def test_pod_that_runs_to_completion_is_a_bystander_beside_an_application(job: Pod) -> None:
-    assert bystanders([APP, job]) == {"migrate": "billing"}
+    assert among(APP, job) == {"migrate": "billing"}
 
 
 @pytest.mark.parametrize(
@@ -49,11 +56,18 @@ def test_pod_that_runs_to_completion_is_a_bystander_beside_an_application(job: P
         [APP, pod("migrate", "Never", locks="billing")],
         [APP, pod("migrate", "Never", sidecar="false")],
         [APP, replace(JOB, is_over=True)],
+        [APP, pod("migrate", "Never", lease="billing.migration")],
+        [replace(APP, sidecar="wanted"), JOB],
     ],
-    ids=["only jobs", "another lease", "priority", "always ready", "keys", "no sidecar", "ended"],
+    ids=["only jobs", "other", "priority", "always ready", "keys", "no sidecar", "ended", "own lease", "missed"],
 )
 def test_job_that_wants_the_lease_or_disturbs_nobody_is_no_bystander(pods: list[Pod]) -> None:
-    assert bystanders(pods) == {}
+    assert among(*pods) == {}
+
+
+@pytest.mark.parametrize("spec", [NO_JOBS, ONLY_JOBS, {"candidates": {"serviceAccountNames": ["migrate"]}}])
+def test_job_is_no_bystander_unless_the_lease_admits_both_it_and_the_application(spec: Json) -> None:
+    assert among(APP, replace(JOB, labels={"job": "migrate"}, account="migrate"), spec=spec) == {}
 
 
 def test_nodes_rank_a_job_last_only_while_the_application_has_a_pod() -> None:
@@ -67,10 +81,32 @@ def test_nodes_rank_a_job_last_only_while_the_application_has_a_pod() -> None:
     assert cache.unready == set()
 
 
+def test_rank_of_a_job_follows_a_list_of_pods_and_the_selector_of_the_lease() -> None:
+    cache = Cache(RecordingQueue(), Listener())
+    job = body("migrate", "Never")
+    job["metadata"]["labels"]["job"] = "migrate"
+    cache.replace(POD, [job, body("web-1")], 1)
+    assert cache.unready == cache.bystanders("shop") == {"migrate"}
+    metadata = {"namespace": "shop", "name": "billing", "resourceVersion": "2"}
+    cache.put(LEADER_LEASE, {"metadata": metadata, "spec": ONLY_JOBS})
+    assert cache.unready == set()
+    cache.replace(LEADER_LEASE, [], 3)
+    assert cache.unready == {"migrate"}
+
+
 def test_successor_is_of_the_same_workload_or_else_of_another_but_never_a_bystander() -> None:
     same, other = replace(pod("web-2"), workload=APP.workload), replace(pod("green-1"), workload="deployment/green")
-    found = [successor(APP, pods, "billing", (), 0.0) for pods in ([JOB, other, same], [JOB, other], [JOB])]
-    assert found == [same, other, None]
+    seen = observed(held("web-1"), holder_pod=replace(APP, is_terminating=True), bystanders=frozenset({JOB.uid}))
+    choices = ([JOB, other, same], [JOB, other], [JOB])
+    found = [decide(seen, pods, Known(), now_s=0.0, unix_s=0.0).successor for pods in choices]
+    assert found == ["web-2", "green-1", ""]
+
+
+def test_lease_reports_a_bystander_that_leads_and_stays_ready() -> None:
+    seen = observed(held("migrate"), holder_pod=JOB, bystanders=frozenset({JOB.uid}))
+    assert condition(seen, "LeaderNotReady") == ("True", "SharesLease")
+    assert condition(seen, "Ready") == ("True", "LeaderElected")
+    assert condition(replace(seen, holder_pod=APP), "LeaderNotReady") == ("", "")
 
 
 def test_only_a_bystander_gets_a_warning() -> None:

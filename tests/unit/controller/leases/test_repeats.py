@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, QuorumView, Term
+from leaderlease.controller.connections.quorum_view import EMPTY, TERMS_MAX, LeaseHistory, QuorumView, Term
 from leaderlease.controller.kube.conditions import ConditionType
 from leaderlease.controller.kube.resource import LEASE
 from leaderlease.controller.leases.observed import Observed
@@ -73,7 +73,26 @@ def test_quorum_that_is_in_order_is_not_reported(history: LeaseHistory) -> None:
 
 
 def test_grant_that_only_one_node_had_accepted_may_give_way_to_another() -> None:
-    assert condition(after(granted(7, nonce=""), again(7)), "TermsRepeat") == ("", "")
+    chosen = LeaseHistory((Term(7, holder("billing-2"), LATER_MS),))
+    seen = after(granted(7, nonce=""), chosen)
+    assert condition(seen, "TermsRepeat") == ("", "")
+    assert [one["holder"] for one in status(seen)["history"]] == ["billing-2"]
+
+
+@pytest.mark.parametrize("history", [granted(7), granted(8, "b", LATER_MS)], ids=["same term", "next term"])
+def test_term_that_was_raised_by_hand_is_repaired_and_not_reported(history: LeaseHistory) -> None:
+    seen = done(after(*BEFORE))
+    edited = {**seen.body, "status": {**seen.body["status"], "term": 1_000}}
+    found = status(replace(seen, body=edited, history=history))
+    assert (found["term"], found.get("repeatedTerm")) == (history.term, None)
+
+
+def test_highest_term_stays_after_its_grant_has_left_the_history() -> None:
+    repeats = [again(term, "Released") for term in range(1, TERMS_MAX + 2)]
+    seen = done(after(granted(50), *repeats))
+    assert (seen.status.term, seen.status.repeated_term) == (50, 50)
+    raised = done(done(replace(seen, quorum=replace(HEALTHY, floor=50))))
+    assert (raised.body["status"]["term"], raised.status.repeated_term) == (50, None)
 
 
 @pytest.mark.parametrize(

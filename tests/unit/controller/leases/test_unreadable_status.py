@@ -13,6 +13,7 @@ from leaderlease.controller.injection.obstacles import Found, obstacle
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.conditions import is_same_status, status_patch
 from leaderlease.controller.kube.endpoint_names import SealReason
+from leaderlease.controller.kube.lease_status import lease_status
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE
 from leaderlease.controller.leases.handover import successor
 from leaderlease.controller.leases.observed import Observed, Ownership
@@ -71,7 +72,7 @@ def test_cache_keeps_the_spec_and_the_webhook_answers(world: str) -> None:
     for version, (_, seen) in enumerate(edited(world), 1):
         cache.put(LEADER_LEASE, {**seen.body, "metadata": {**seen.body["metadata"], "resourceVersion": str(version)}})
         entry = cache.lease(("shop", "billing"))
-        assert (entry.spec, entry.error, entry.status) == (seen.spec, "", seen.status)
+        assert (entry.spec, entry.error, entry.status) == (seen.spec, "", lease_status(seen.body))
         obstacle(Found(name=seen.name, serves="shop/lock", body=seen.body, lease=None), allowed=())
 
 
