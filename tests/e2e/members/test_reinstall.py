@@ -48,6 +48,8 @@ def reinstall(app: App, remove: Callable[[], None], **node: Any) -> int:
     after = app.journal.next_reign(before.term)
     era = before.term >> ERA_BITS
     kube.settle()
+    kube.until("the status has the new term", lambda: app.status()["term"] >= after.term)
+    assert not kube.get("events", "-n", app.namespace, "--field-selector=reason=TermsRepeat")
     return (after.term >> ERA_BITS) - era
 
 
@@ -186,6 +188,7 @@ def test_recovery_request_is_rejected_for_a_healthy_quorum_but_accepted_after_di
     kube.kubectl("annotate", "--overwrite", "lq", "default", restored)
     era = (after.term >> ERA_BITS) + 1
     app.journal.next_reign(era << ERA_BITS)
+    assert not kube.get("events", "-n", app.namespace, "--field-selector=reason=TermsRepeat")
     kube.until("the leftover confirms nothing", lambda: f"era {era} " in condition("LocksWaiting").get("message", ""))
 
 
