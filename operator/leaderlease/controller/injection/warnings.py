@@ -56,7 +56,7 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, now: st
         found.append(
             pod_event(pod, reason="InjectionWarning", action="Inject", note=pod.warning, key="warning", now=now)
         )
-    missing = sorted(pod.injected - set(existing)) if pod.sidecar in ("injected", "own", DIRECT) else []
+    missing = sorted(pod.injected - set(existing)) if pod.can_compete else []
     if missing:
         names = ", ".join(f"{pod.namespace}/{name}" for name in missing)
         note = (

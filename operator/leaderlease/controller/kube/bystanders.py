@@ -10,7 +10,7 @@ The nodes rank pods, not candidates. So a pod that also has a lease of its own i
 from collections.abc import Callable, Collection
 
 from leaderlease.controller.kube.pods import Pod
-from leaderlease.controller.kube.resource import DIRECT, INJECTED
+from leaderlease.controller.kube.resource import INJECTED
 from leaderlease.controller.kube.specs import LeaseSpec
 
 
@@ -34,7 +34,7 @@ def bystanders(pods: Collection[Pod], spec_of: Callable[[str], LeaseSpec | None]
 
 
 def _is_application(pod: Pod) -> bool:
-    return pod.sidecar in (INJECTED, DIRECT, "own") and not (pod.is_batch or pod.is_over)
+    return pod.can_compete and not (pod.is_batch or pod.is_over)
 
 
 def _may_be_bystander(pod: Pod) -> bool:

@@ -118,6 +118,11 @@ class Pod(msgspec.Struct, frozen=True):
         return not (self.keeps or self.is_over) and (self.is_terminating or not self.is_ready)
 
     @property
+    def can_compete(self) -> bool:
+        """Whether the pod has a sidecar, or the credentials to compete without one."""
+        return self.sidecar in (INJECTED, DIRECT, "own")
+
+    @property
     def addition(self) -> str:
         """What injection adds to the pod, for messages."""
         return "credentials" if self.is_direct else "sidecar"
