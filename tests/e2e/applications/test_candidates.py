@@ -97,9 +97,8 @@ def test_job_that_shares_the_label_comes_last_although_it_has_waited_longest(dep
 
     # Without a ready pod of the application, the Job wins. That is reported, with a command that helps.
     kube.kubectl("scale", "deployment", app.name, "-n", app.namespace, "--replicas=0")
-    holder = ("get", "leaderlease", app.name, "-n", app.namespace, "-o")
-    kube.until("the Job leads", lambda: "app-migrate" in kube.kubectl(*holder, "jsonpath={.status.holder.identity}"))
-    term = int(kube.kubectl(*holder, "jsonpath={.status.term}"))
+    kube.until("the Job leads", lambda: "app-migrate" in app.status().get("holder", {}).get("identity", ""))
+    term = app.status()["term"]
     kube.kubectl("scale", "deployment", app.name, "-n", app.namespace, "--replicas=1")
     kube.kubectl("rollout", "status", "deployment", app.name, "-n", app.namespace)
     kube.until("why advises", lambda: f"transfer {app.lease}" in plugin.run("why", app.lease).out)

@@ -72,11 +72,12 @@ def test_quorum_that_is_in_order_is_not_reported(history: LeaseHistory) -> None:
     assert not found.condition(ConditionType.TERMS_REPEAT)
 
 
-def test_grant_that_only_one_node_had_accepted_may_give_way_to_another() -> None:
-    chosen = LeaseHistory((Term(7, holder("billing-2"), LATER_MS),))
+@pytest.mark.parametrize("name", ["billing-0", "billing-2"], ids=["same pod", "another pod"])
+def test_grant_that_only_one_node_had_accepted_may_give_way_to_another(name: str) -> None:
+    chosen = LeaseHistory((Term(7, replace(holder(name), nonce="b" * 32), LATER_MS),))
     seen = after(granted(7, nonce=""), chosen)
     assert condition(seen, "TermsRepeat") == ("", "")
-    assert [one["holder"] for one in status(seen)["history"]] == ["billing-2"]
+    assert [one["holder"] for one in status(seen)["history"]] == [name]
 
 
 @pytest.mark.parametrize("history", [granted(7), granted(8, "b", LATER_MS)], ids=["same term", "next term"])

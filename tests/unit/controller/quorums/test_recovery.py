@@ -150,6 +150,7 @@ def test_recovery_request_for_healthy_quorum_is_rejected_permanently(pods: tuple
     refused = settle(running(), pods, give_up=UID)
     assert (refused.era, refused.restart) == (0, ())
     assert "majority" in refused.refusal
+    assert "/restored" in refused.refusal
     removed = settle(refused.record, voters())
     assert removed.refusal == ""
     later = settle(removed.record, two_lost(), give_up=UID)
