@@ -107,6 +107,9 @@ def _counters(sessions: Sessions) -> Iterator[Metric]:
     yield _counter(
         "proposals_failed", "Proposed values that are not known to be accepted by a majority.", stats.proposals_failed
     )
+    yield _counter(
+        "proposals_preempted", "Failed proposals that gave way to a later ballot.", stats.proposals_preempted
+    )
     yield _gauge("proposals_pending", "Proposals in progress.", len(sessions.driver.attempts))
     yield _counter("renewals", "Leases renewed by a majority.", stats.renewals)
     failures = [(count, {"reason": reason}) for reason, count in stats.renew_failures.items()]

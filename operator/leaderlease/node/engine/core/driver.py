@@ -55,7 +55,7 @@ from leaderlease.paxos.messages import (
     SyncRequest,
     WrongEpoch,
 )
-from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Phase, Proposer, Send, Transfer
+from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Outcome, Phase, Proposer, Send, Transfer
 from leaderlease.paxos.reconfiguration import Plan
 from leaderlease.paxos.register import MissedValue
 from leaderlease.storage.base import Storage
@@ -701,4 +701,5 @@ class Driver:
                 self.stats.phase_seconds["accept"].observe(took)
             else:
                 self.stats.proposals_failed += 1
+                self.stats.proposals_preempted += attempt.outcome is Outcome.PREEMPTED
         running.on_end(attempt)

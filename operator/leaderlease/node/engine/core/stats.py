@@ -27,6 +27,7 @@ class Stats:
         self.ballots_rejected: Counter[str] = Counter(live=0, promised=0, epoch=0)
         self.proposals_committed = 0
         self.proposals_failed = 0
+        self.proposals_preempted = 0
         self.renewals = 0
         self.renew_failures: Counter[str] = Counter(refused=0, quorum=0)
         self.expired = 0

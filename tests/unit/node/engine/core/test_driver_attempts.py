@@ -222,3 +222,20 @@ def test_s6_running_attempt_is_repeated_to_a_member_that_connects() -> None:
     cluster.restart(2)
     cluster.run()
     assert alice.got(Granted)
+
+
+def test_failed_proposal_counts_as_preempted_only_if_a_later_ballot_has_ended_it() -> None:
+    """A ballot that ends in phase 1 has proposed nothing, and counts as neither."""
+    cluster = Cluster()
+    stats = cluster[1].driver.stats
+    prepared = Started(cluster, intent=None)
+    for member in (2, 3):
+        _promise_more(cluster, member)
+    assert Started(cluster).ends == [(0, Outcome.PREEMPTED)]
+    assert (stats.proposals_failed, stats.proposals_preempted) == (0, 0)
+    prepared.resume()
+    assert (stats.proposals_failed, stats.proposals_preempted) == (1, 1)
+    cluster.loses = of_kind(Accepted)
+    Started(cluster, SECOND)
+    cluster.run(2 * ATTEMPT_MAX_MS)
+    assert (stats.proposals_failed, stats.proposals_preempted) == (2, 1)
