@@ -88,6 +88,9 @@ class Upcalls(Protocol):
     def on_overdue(self, key: str) -> None:
         """Note that this member's timer for a lease has ended while it has no majority. This call is repeated."""
 
+    def on_thawed(self) -> None:
+        """Note that this process has not run for a while."""
+
     def on_dropped(self, key: str) -> None:
         """Handle a vacant lease that a compaction has dropped (K9)."""
 

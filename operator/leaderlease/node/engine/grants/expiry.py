@@ -8,6 +8,7 @@
 """
 
 import heapq
+from functools import partial
 from typing import Final
 
 from leaderlease.node.engine.core.background import in_steps
@@ -22,6 +23,8 @@ STALE_MAX: Final = 4_096
 """The entries are rebuilt when the skipped ones outnumber the others by more than this amount."""
 ISOLATED_RECHECK_MS: Final = 500
 """How often an overdue lease is rechecked while this node cannot reach a majority."""
+FROZEN_MS: Final = 1_000
+"""A timer that fires later than this shows that the process was frozen."""
 
 
 class ExpiryTimers:
@@ -93,12 +96,15 @@ class ExpiryTimers:
                 return
             self._timer.cancel()
         self._timer_at_ms = at_ms
-        delay_ms = max(0, at_ms - self._driver.ports.now_ms())
-        self._timer = self._driver.ports.call_later(delay_ms, self._on_timer)
+        now_ms = self._driver.ports.now_ms()
+        due_ms = max(now_ms, at_ms)
+        self._timer = self._driver.ports.call_later(due_ms - now_ms, partial(self._on_timer, due_ms))
 
-    def _on_timer(self) -> None:
+    def _on_timer(self, due_ms: int) -> None:
         self._timer = None
         now_ms = self._driver.ports.now_ms()
+        if now_ms > due_ms + FROZEN_MS:
+            self._driver.upcalls.on_thawed()
         for _ in range(EXPIRIES_PER_TURN):
             if not self._heap or self._heap[0] > now_ms:
                 break

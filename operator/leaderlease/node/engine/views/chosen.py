@@ -13,7 +13,7 @@ import msgspec
 
 from leaderlease.log_fields import about
 from leaderlease.node.engine.core.stats import Stats
-from leaderlease.node.engine.views.signs import UNSEEN, Signs, timer_start_ms
+from leaderlease.node.engine.views.signs import SETTLE_MS, UNSEEN, Absence, Signs, timer_start_ms
 from leaderlease.node.engine.views.watches import Watch as Watch
 from leaderlease.node.engine.views.watches import Watches
 from leaderlease.parsing.names import split_part
@@ -81,6 +81,7 @@ class ChosenValues:
         """
         self.joined_ms = UNSEEN
         """When this node last came to reach a majority. It may have missed anything before."""
+        self.absence = Absence()
         self._on_recorded = on_recorded
         self._watches = Watches()
         self.names = SortedNames(self.views)
@@ -128,7 +129,7 @@ class ChosenValues:
             # that beginning too, the holder may as well have released the lease.
             if is_next or self._has_seen_last_renewal(view):
                 self.expired(name, view.term, correction)
-        elif is_next and (signs := view.signs) is not None and signs.is_overdue(is_corrected=correction is not None):
+        elif is_next and (signs := view.signs) is not None and self._has_run_out(view, signs, correction):
             renewed_ms = None if signs.renewed_ms == UNSEEN else signs.renewed_ms
             self.ended(name, view.term, "expired", renewed_ms, is_late=True)
         self._on_recorded(name)
@@ -168,7 +169,7 @@ class ChosenValues:
         """Note the last renewal of the local register, before another term overwrites it. Return the term's signs."""
         signs = view.signs = view.signs or Signs()
         if register.value is not None and register.value.term == view.term:
-            signs.own_ms = max(signs.own_ms, signs.renewal_in(register))
+            signs.own_ms = max(signs.own_ms, self.absence.sent_ms(signs.renewal_in(register), view.recorded_at_ms))
             signs.renewed_ms = max(signs.renewed_ms, signs.own_ms)
         return signs
 
@@ -361,7 +362,14 @@ class ChosenValues:
         self.names.removed(name)
 
     def _has_seen_last_renewal(self, view: View) -> bool:
-        return view.signs is not None and view.signs.own_ms != UNSEEN and view.signs.own_ms >= self.joined_ms
+        return view.signs is not None and view.signs.own_ms != UNSEEN and view.signs.own_ms >= self.absence.back_ms
+
+    def _has_run_out(self, view: View, signs: Signs, correction: Register | None) -> bool:
+        """Return whether a term has expired unnoticed, given that the next one begins now."""
+        # Old renewals have started the timers when the majority returned.
+        is_due = view.value is not None and abs(self._now_ms() - expiry(view.value, self.joined_ms)) <= SETTLE_MS
+        is_silent = UNSEEN < signs.renewed_ms <= self.absence.left_ms
+        return (is_due and is_silent) or signs.is_overdue(is_corrected=correction is not None)
 
     def _begin(self, name: str, view: View, value: Value, reason: str) -> None:
         leaderless_ms: int | None = 0 if reason == "transferred" else None

@@ -83,7 +83,8 @@ class Views:
         self._is_planned = False
         self._has_majority = driver.is_quorum_connected()
         self.chosen.floor = driver.configuration.floor
-        self.chosen.joined_ms = driver.ports.now_ms()
+        self.chosen.absence.begin(driver.ports.now_ms())
+        self.chosen.joined_ms = self.chosen.absence.back_ms = driver.ports.now_ms()
         for key in driver.acceptor.registers:
             self.on_loaded(key)
 
@@ -205,6 +206,12 @@ class Views:
         if view is not None and not view.ended and view.ballot == register.accepted:
             self.chosen.note_renewal(view, register).overdue_ms = self._driver.ports.now_ms()
 
+    def on_thawed(self) -> None:
+        """Note that this node was frozen. Its connections may have survived, so that nothing else shows the absence."""
+        if self._has_majority:
+            self.chosen.absence.begin(self._driver.ports.now_ms())
+            self.chosen.absence.back_ms = self._driver.ports.now_ms()
+
     def _note_overdue(self, name: str, register: Register) -> None:
         overdue = Register(accepted=register.accepted, value=register.value, expires_ms=register.expires_ms)
         self.chosen.corrections.setdefault(name, overdue)
@@ -213,8 +220,10 @@ class Views:
         """Doubt every lease with a timer when this node reaches a majority again."""
         driver = self._driver
         had_majority, self._has_majority = self._has_majority, driver.is_quorum_connected()
-        if self._has_majority and not had_majority:
-            self.chosen.joined_ms = driver.ports.now_ms()
+        if had_majority and not self._has_majority:
+            self.chosen.absence.begin(driver.ports.now_ms())
+        elif self._has_majority and not had_majority:
+            self.chosen.joined_ms = self.chosen.absence.back_ms = driver.ports.now_ms()
             self._doubts |= driver.acceptor.guarded
             driver.background.run(in_steps(list(self._doubts), self._on_joined))
             self._plan()
@@ -444,7 +453,12 @@ class Views:
         if value is not None and value.term == view.term and not reading.is_vacant:
             signs.checked_ms = self._driver.ports.now_ms()
             if reading.renewed_for_ms:
-                signs.renewed_ms = max(signs.renewed_ms, signs.checked_ms + reading.renewed_for_ms - expiry(value, 0))
+                # A renewal that only a minority has may be an old one, at a member that was frozen for longer.
+                remaining_ms = min(reading.renewed_for_ms, reading.remaining_ms or NEVER)
+                renewed_ms = signs.checked_ms + remaining_ms - expiry(value, 0)
+                if not reading.served_by:
+                    renewed_ms = self.chosen.absence.sent_ms(renewed_ms, view.recorded_at_ms)
+                signs.renewed_ms = max(signs.renewed_ms, renewed_ms)
 
     def _on_due(self, key: str, correction: Register) -> None:
         if self.chosen.corrections.get(lease_name(key)) is correction:

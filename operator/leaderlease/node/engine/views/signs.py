@@ -1,7 +1,8 @@
 """What a node knows about when a holder was last alive. It serves histories and metrics, and decides nothing.
 
 A lease timer alone does not tell. A restart or a copied value starts it without a renewal (R5), and a node without a
-majority cannot know whether the holder renews at the other members.
+majority cannot know whether the holder renews at the other members. A member that was frozen finds old
+renewals in its sockets, and starts its timer for a holder that has long stopped.
 """
 
 from typing import Final
@@ -11,6 +12,26 @@ import msgspec
 from leaderlease.paxos.register import NEVER, Register, expiry
 
 UNSEEN: Final = -NEVER
+SETTLE_MS: Final = 1_000
+"""Within this time, members that were frozen have read their old messages and are connected again."""
+
+
+class Absence(msgspec.Struct):
+    """The latest time in which this node had no majority, or was frozen."""
+
+    left_ms: int = UNSEEN
+    back_ms: int = UNSEEN
+
+    def begin(self, now_ms: int) -> None:
+        """Note the start. A connection that breaks again at once continues the previous absence."""
+        if now_ms > self.back_ms + SETTLE_MS:
+            self.left_ms = now_ms - 1
+
+    def sent_ms(self, renewed_ms: int, recorded_ms: int) -> int:
+        """Return when a renewal may have been sent, for a ballot that is known since ``recorded_ms``."""
+        if recorded_ms < self.back_ms and abs(renewed_ms - self.back_ms) <= SETTLE_MS:
+            return min(renewed_ms, max(self.left_ms, recorded_ms))
+        return renewed_ms
 
 
 class Signs(msgspec.Struct, eq=False, gc=False):

@@ -1,6 +1,7 @@
 """What the history and the metrics say about the time without a leader, when nodes were down or cut off."""
 
-from itertools import permutations
+from functools import partial
+from itertools import permutations, product
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -10,7 +11,7 @@ from leaderlease.diagnosis.explanation import Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts
 from leaderlease.diagnosis.terms import combined, terms_in
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.messages import Peek
+from leaderlease.paxos.messages import Peek, Renew
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
 from support.nodes import NAME, Client, Cluster, between, holding, nowhere, of_kind, renew_for
@@ -238,3 +239,103 @@ def test_nodes_say_whether_the_holder_has_renewed_since_nodes_restarted(has_stop
     lease = LeaseFacts(spec=None, holder=Leader("alice", ""), term=1, is_unrenewed=has_stopped, remaining_ms=9_000)
     found = explain(Facts(name=NAME, lease=lease))
     assert (found.reason, "alice leads" in found.message) == ("Held", not has_stopped)
+
+
+def freeze(cluster: Cluster, members: str, alice: Client) -> None:
+    """Stop nodes as SIGSTOP does. Alice's next renewal waits in their sockets, and the others give up after 2 s."""
+    for member in members:
+        cluster[member].ports.late = []
+    cluster.holds = lambda source, target, message: target in members
+    alice.keepalive()
+    cluster.run(2_000)
+    cluster.held = [one for one in cluster.held if isinstance(one[2], Renew)]
+    cluster.loses = lambda source, target, message: any(cluster[at].ports.late is not None for at in (source, target))
+    for running in cluster.nodes.keys() - set(members):
+        for member in members:
+            cluster[running].driver.peer_changed(member, False)
+
+
+def thaw(cluster: Cluster, members: str, *, reads_first: bool = True) -> None:
+    """Let frozen nodes continue. They need not notice that a connection was lost."""
+    cluster.holds = nowhere
+    running = [node for node in cluster.nodes.values() if node.ports.late is None]
+    for member in members:
+        node = cluster[member]
+        timers, node.ports.late = node.ports.late or [], None
+        reads = [partial(node.driver.on_message, at, message) for at, to, message in cluster.held if to == member]
+        cluster.soon.extend([*reads, *timers] if reads_first else [*timers, *reads])
+    cluster.run(20)
+    for node, member in product(running, members):
+        node.driver.peer_changed(member, True)
+
+
+@pytest.mark.parametrize("reads_first", [True, False])
+@pytest.mark.parametrize("frozen_ms", [12_000, OUTAGE_MS])
+@pytest.mark.parametrize("member", [1, 2])
+@pytest.mark.parametrize("thawed", ["together", "one by one", "with a flap"])
+def test_renewal_that_waited_at_a_frozen_majority_does_not_hide_the_outage(
+    thawed: str, member: int, frozen_ms: int, reads_first: bool
+) -> None:
+    cluster, alice = leading()
+    renewed_ms = cluster.now_ms
+    freeze(cluster, "23", alice)
+    alice.cut()
+    cluster.run(frozen_ms)
+    thaw(cluster, "2", reads_first=reads_first)
+    cluster.run(3_000 if thawed == "one by one" else 0)
+    if thawed == "with a flap":
+        cluster[1].driver.peer_changed("2", False)
+        cluster[1].driver.peer_changed("2", True)
+    thaw(cluster, "3", reads_first=reads_first)
+    cluster.run(1_000)
+    assert metric(cluster, "has_leader")[0] == 0
+    gap_s = (elect_bob(cluster, member) - renewed_ms) / 1_000
+    for name in ("leaderless_seconds_total", "failover_seconds_sum"):
+        assert gap_s - 2.1 <= metric(cluster, name)[0] <= max(metric(cluster, name)) <= gap_s
+    second, first = told(cluster, "321")
+    assert (second.leaderless_ms, first.ended_by, first.ended_at_ms) == (None, "expired", None)
+
+
+def test_holder_that_tries_to_renew_without_a_majority_does_not_hide_a_short_freeze() -> None:
+    """The timer of the running node does not end during the outage."""
+    cluster, alice = leading(member=1)
+    freeze(cluster, "23", alice)
+    cluster.run(4_000)
+    cluster[1].register().expires_ms = cluster.now_ms + DURATION_MS
+    stopped_ms = cluster.now_ms
+    alice.cut()
+    cluster.run(9_000)
+    thaw(cluster, "23")
+    gap_s = (elect_bob(cluster) - stopped_ms) / 1_000
+    assert metric(cluster, "leaderless_seconds_total")[0] == pytest.approx(gap_s, abs=0.1)
+
+
+def test_survivor_counts_a_freeze_if_the_next_term_begins_before_its_copy_of_the_peers_timers_ends() -> None:
+    cluster, alice = leading()
+    renewed_ms = cluster.now_ms
+    freeze(cluster, "23", alice)
+    alice.cut()
+    cluster.run(OUTAGE_MS)
+    thaw(cluster, "23")
+    cluster.run(DURATION_MS - 1_000)
+    cluster[1].chosen.corrections[NAME].expires_ms += 500
+    cluster.holds = of_kind(Peek, source="1")
+    gap_s = (elect_bob(cluster, 2) - renewed_ms) / 1_000
+    assert metric(cluster, "leaderless_seconds_total")[0] == pytest.approx(gap_s - 2, abs=0.1)
+
+
+@pytest.mark.parametrize("reads_first", [True, False])
+@pytest.mark.parametrize("lives_ms", [0, 3_000, 30_000])
+def test_frozen_minority_does_not_count_the_time_in_which_the_holder_renewed(lives_ms: int, reads_first: bool) -> None:
+    cluster, alice = leading()
+    freeze(cluster, "3", alice)
+    renew_for(cluster, alice, OUTAGE_MS, period_ms=3_000)
+    thaw(cluster, "3", reads_first=reads_first)
+    renew_for(cluster, alice, lives_ms, period_ms=3_000)
+    alice.keepalive()
+    cluster.run()
+    renewed_ms = cluster.now_ms
+    alice.cut()
+    gap_ms = elect_bob(cluster) - renewed_ms
+    assert 1_000 * max(metric(cluster, "leaderless_seconds_total")) == pytest.approx(gap_ms, abs=100)
+    assert told(cluster, "321")[0].leaderless_ms == pytest.approx(gap_ms, abs=100)
