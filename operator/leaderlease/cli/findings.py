@@ -10,6 +10,7 @@ import msgspec
 
 from leaderlease.cli.survey import Seen
 from leaderlease.conventions.eras import cluster_of
+from leaderlease.diagnosis.quorum import START, WAIT, disk_waits, has_enough_disks
 from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed
 from leaderlease.node.lifecycle.reasons import recover_command
 from leaderlease.node.lifecycle.report import lost_majority
@@ -69,14 +70,15 @@ def _are_rivals(earlier: _Voter, later: _Voter) -> bool:
 
 
 def without_majority(nodes: Sequence[Seen]) -> str:
-    """Return recovery advice for a quorum that has lost its voting majority.
+    """Return advice for a quorum that has lost its voting majority.
 
-    An unreachable member is not assumed to have lost its disk (F2).
+    An unreachable member is not assumed to have lost its disk (F2). A recovery is not offered while the answers show
+    that a majority has its disks.
     """
     standings = [node.standing for node in nodes if node.standing is not None]
     voters = [(one, one.configuration) for one in standings if one.state == VOTING and one.configuration is not None]
     if not voters:
-        return ""
+        return power_loss(nodes)
     voter, configuration = max(voters, key=lambda one: one[1].epoch)
     if founders := in_recovery(nodes):
         name, era = founders[0].name, founders[0].era
@@ -88,7 +90,30 @@ def without_majority(nodes: Sequence[Seen]) -> str:
     # A voter's report also covers nodes that are not among the endpoints.
     reports = (one.reason for one, _ in voters if cause_of_standing(one) == CauseCode.DISKS_LOST)
     lost = lost_majority(voter.origin, configuration, standings) or next(reports, "")
-    return lost or f"If a majority of the disks is lost: `{command}`"
+    if lost:
+        return lost
+    if has_disks(nodes):
+        return power_loss(nodes) or "A majority has its disks: check the network, --peers and the certificates"
+    first = power_loss(nodes) or START
+    if len(nodes) < len(configuration.members):
+        first += ". With the endpoints of all nodes, this command shows those that only wait"
+    return f"{first}. If a majority of the disks is lost: `{command}`"
+
+
+def has_disks(nodes: Sequence[Seen]) -> bool:
+    """Return whether the answers show that a majority of the members has its disks."""
+    total = max((node.status.members_total for node in nodes if node.status is not None), default=len(nodes))
+    return has_enough_disks(_standings(nodes), total)
+
+
+def power_loss(nodes: Sequence[Seen]) -> str:
+    """Return the advice for nodes that wait after a power loss, unless none does or a recovery has begun."""
+    waits = "" if in_recovery(nodes) else disk_waits(_standings(nodes))
+    return waits and f"{WAIT if has_disks(nodes) else START}. {waits}"
+
+
+def _standings(nodes: Sequence[Seen]) -> dict[str, Standing]:
+    return {node.endpoint: node.standing for node in nodes if node.standing is not None}
 
 
 def in_recovery(nodes: Sequence[Seen]) -> list[Standing]:

@@ -1,10 +1,17 @@
 """Finds the reason why no node could read a lease from a majority."""
 
+from collections.abc import Mapping
+from typing import Final
+
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts
+from leaderlease.paxos.majority import majority
 from leaderlease.wire.causes import cause_of_standing
-from leaderlease.wire.standing import VOTING
+from leaderlease.wire.standing import LAST_OWNER, VOTING, WAITING, Standing
+
+WAIT: Final = "Wait, and restart no node"
+START: Final = "Start the nodes that do not run, or restore their network"
 
 
 def quorum_cause(facts: Facts) -> Cause:
@@ -31,11 +38,53 @@ def quorum_cause(facts: Facts) -> Cause:
             return Cause(causes.WAITING_FOR_ERA, message, "See what each node waits for", status)
     if lost := next((one.reason for one in standings if cause_of_standing(one) == causes.DISKS_LOST), ""):
         return Cause(causes.DISKS_LOST, lost, "Read `leaderlease help disks`, and check each node", status)
+    by_endpoint = {node.endpoint: node.standing for node in facts.nodes if node.standing is not None}
+    waits = disk_waits(by_endpoint)
     if statuses:
         best = max(statuses, key=lambda one: one.members_healthy)
         count = f"nodes that work together: {best.members_healthy} of {best.members_total}"
     else:
-        name, standing = named[0]
-        count = f"no node serves clients. {name}: {standing.reason}"
+        count = "no node serves clients"
+    # A node of an earlier release tells a client with a token only in words why it waits.
+    told = waits or next((f"{name}: {one.reason}" for name, one in named if one.reason), "")
     message = f"no lease is granted or renewed without a majority, and only permanent locks stay held; {count}"
-    return Cause(causes.NO_MAJORITY, message, "Find the missing nodes, and start them", status)
+    total = max((one.members_total for one in statuses), default=len(facts.nodes))
+    is_enough = waits and has_enough_disks(by_endpoint, total)
+    advice = f"{WAIT if is_enough else START}. To see each node"
+    return Cause(causes.NO_MAJORITY, f"{message}. {told}" if told else message, advice, status)
+
+
+def disk_waits(standings: Mapping[str, Standing]) -> str:
+    """Return which nodes wait after a power loss, and how long, given the standing at each endpoint. Empty if none."""
+    waiting = {one.name or endpoint: one.reason for endpoint, one in standings.items() if _waits_for_disk(one)}
+    if not waiting:
+        return ""
+    name, reason = next(iter(waiting.items()))
+    return f"These nodes have their disks, and continue by themselves: {', '.join(waiting)}. {name}: {reason}"
+
+
+def has_enough_disks(standings: Mapping[str, Standing], total: int) -> bool:
+    """Return whether a majority of the members votes, or will vote when its wait after a power loss has ended.
+
+    Args:
+        standings: The standing at each endpoint. That for a client with a token may have only a reason and a cause.
+        total: The number of members, in case no standing lists them.
+    """
+    known = (one.configuration for one in standings.values() if one.configuration is not None)
+    latest = max(known, key=lambda one: (one.era, one.epoch), default=None)
+    intact = {
+        one.member or endpoint
+        for endpoint, one in standings.items()
+        if one.state == VOTING or _waits_for_disk(one)
+        if latest is None or not one.member or latest.member(one.member) is not None
+    }
+    return len(intact) >= majority(len(latest.members) if latest is not None else total)
+
+
+def _waits_for_disk(standing: Standing) -> bool:
+    if standing.state != WAITING or not standing.reason or cause_of_standing(standing) == causes.DISKS_LOST:
+        return False
+    if standing.is_inferred:
+        return standing.cause == LAST_OWNER
+    # Earlier releases lack that code. Only this wait delays a member that has its disk and asks for no new era.
+    return standing.configuration is not None and standing.era <= standing.configuration.era

@@ -11,6 +11,8 @@ VOTING: Final = "voting"
 LEARNING: Final = "learning"
 WAITING: Final = "waiting"
 STOPPED: Final = "stopped"
+LAST_OWNER: Final = "WaitingForLastOwner"
+"""The ``cause`` of a node that waits after an unclean stop, until the last process on its disk must have ended (R9)."""
 NO_ERA: Final = -1
 """Sentinel for ``Standing.mark``, the highest known era, when the node has no record of any bootstrapped cluster."""
 

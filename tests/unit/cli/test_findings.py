@@ -9,10 +9,13 @@ from leaderlease.cli.findings import next_era, second_quorum
 from leaderlease.cli.status import summarize
 from leaderlease.cli.survey import Seen
 from leaderlease.conventions.eras import cluster_of
+from leaderlease.diagnosis.causes import Cause
+from leaderlease.diagnosis.facts import Facts, NodeFacts
+from leaderlease.diagnosis.quorum import START, WAIT, quorum_cause
 from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed
 from leaderlease.paxos.membership import Configuration, Member, first_configuration
 from leaderlease.wire.session import NodeStatus
-from leaderlease.wire.standing import STOPPED, VOTING, WAITING, Standing
+from leaderlease.wire.standing import LAST_OWNER, STOPPED, VOTING, WAITING, Standing
 from support.messages import DISKS_LOST
 from support.refusals import names, raises
 
@@ -126,6 +129,65 @@ def test_unreachable_member_is_not_reported_as_lost_disk() -> None:
     summary = summarize([voter("a", founded("abc"), works=False), waiter("B"), SILENT])["summary"]
     assert DISKS_LOST not in summary
     names(summary, "If a majority", RECOVER)
+
+
+REBOOTED = "waiting 50.5 s"
+
+
+def rebooted(disk: str, of: Configuration) -> Seen:
+    """A node of an earlier release, which sends no code for its wait after a power loss."""
+    return waiter(disk, configuration=of, reason=REBOOTED)
+
+
+def rebooted_for_token(disk: str) -> Seen:
+    return Seen(
+        f"{disk}:7400", standing=Standing("", "", "", WAITING, is_inferred=True, reason=REBOOTED, cause=LAST_OWNER)
+    )
+
+
+ABC, FIVE = founded("abc"), founded("abcde")
+ALONE = voter("a", ABC, works=False)
+
+
+@pytest.mark.parametrize(
+    "nodes",
+    [
+        pytest.param([ALONE, rebooted("b", ABC), rebooted("c", ABC)], id="two wait"),
+        pytest.param([ALONE, rebooted("b", ABC), SILENT], id="one waits, and one is off"),
+        pytest.param([rebooted(disk, ABC) for disk in "abc"], id="all wait"),
+        pytest.param([waiter("A", reason=RECOVER), rebooted("b", ABC), rebooted("c", ABC)], id="one disk is lost"),
+        pytest.param([ALONE, rebooted_for_token("b"), SILENT], id="the client has a token"),
+        pytest.param([*map(rebooted_for_token, "ab"), SILENT], id="no node lists the members"),
+    ],
+)
+def test_status_and_why_say_to_wait_if_that_restores_the_majority(nodes: list[Seen]) -> None:
+    summary, why = summarize(nodes)["summary"], why_of(nodes)
+    assert RECOVER not in summary
+    names(summary, WAIT, REBOOTED)
+    names(f"{why.message} {why.advice}", WAIT, REBOOTED)
+
+
+@pytest.mark.parametrize(
+    "nodes",
+    [
+        pytest.param([voter("a", FIVE, works=False), rebooted("b", FIVE), *[SILENT] * 3], id="two of five"),
+        pytest.param([ALONE, rebooted("x", founded("abx")), SILENT], id="the disk is not that of a member"),
+        pytest.param([ALONE, replace(ALONE, endpoint="alias:7400"), SILENT], id="one node has two endpoints"),
+    ],
+)
+def test_recovery_is_still_offered_if_waiting_restores_no_majority(nodes: list[Seen]) -> None:
+    names(summarize(nodes)["summary"], START, RECOVER)
+    names(why_of(nodes).advice, START)
+
+
+def test_recovery_is_not_offered_if_a_majority_runs_without_reaching_each_other() -> None:
+    summary = summarize([ALONE, voter("b", ABC, works=False), SILENT])["summary"]
+    assert RECOVER not in summary
+    names(summary, "network")
+
+
+def why_of(nodes: list[Seen]) -> Cause:
+    return quorum_cause(Facts(name="a/b", nodes=tuple(NodeFacts(n.endpoint, n.status, n.standing) for n in nodes)))
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ OTHERS_SET_ASIDE: Final = "waits until the other founders have set their data as
 SAME_IDENTITY: Final = "--peers: two members have the same UUID: --peers names one address twice, or one disk is a copy"
 BOOTSTRAP_LEFT: Final = (
     "--bootstrap is still set, although the quorum exists, so nodes that lose their disks can start it again and "
-    "repeat its terms. Remove the setting on every node, and restart one node at a time"
+    "repeat its terms. Remove the setting on every node. While all nodes work together, restart one node at a time"
 )
 NO_PERMIT: Final = (
     "all founders are ready and blank, and wait for the permit of the operator: see `kubectl describe leaderquorum`"
@@ -91,7 +91,8 @@ def stopped(facts: Facts, proof: str) -> str:
         step = "It sets the data aside and joins as a learner when a majority works without it"
     else:
         step = "To set the data aside and join as a learner, restart it with --join and the current members in --peers"
-    return f"this node does not vote: {proof}. {step}. If no majority is left: `{recover_command(facts.origin)}`"
+    command = recover_command(facts.origin)
+    return f"this node does not vote: {proof}. {step}. If a majority of the disks is lost: `{command}`"
 
 
 def needs_join(facts: Facts, configuration: Configuration) -> str:

@@ -82,7 +82,8 @@ def warnings_about(configuration: Configuration, nodes: Iterable[Standing]) -> t
     names = {member.name for member in configuration.members}
     return tuple(
         f"{node.name} has --bootstrap and --peers {', '.join(node.founders)}: after the loss of its disk, it could "
-        "found a second quorum. Restart it without --bootstrap, and with all members in --peers"
+        "found a second quorum. While all nodes work together, restart it without --bootstrap, and with all members "
+        "in --peers"
         for node in sorted(nodes, key=lambda node: node.name)
         if configuration.member(node.member) and node.could_found_again and not names <= set(node.founders)
     )

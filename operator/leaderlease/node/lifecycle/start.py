@@ -146,7 +146,7 @@ class Lifecycle:
         """
         now_s = asyncio.get_running_loop().time
         self._began_s = changed_s = untimed_s = now_s()
-        self.reason = reasons.FIRST_TRY
+        self.reason, self.cause = reasons.FIRST_TRY, CauseCode.REQUEST_REFUSED
         while True:
             self._woken.clear()
             # Count the wait only up to the start of this probe round, so that the replies cover the whole wait.

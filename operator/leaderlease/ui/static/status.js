@@ -13,7 +13,7 @@ const PHASES = {
   offline: { tone: "bad", label: "Out of date", title: "The server of this page does not answer." },
 };
 const OFFLINE = "The page reconnects by itself when the command that serves it is running again.";
-const FIRST_STEP = " First start the missing nodes, or restore their network.";
+const FIRST_STEP = " If nodes are down or cut off, first start them or restore their network.";
 
 /** Draws the state. A view that does not show the quorum gets a banner only about the page's own server. */
 export function drawStatus(store, { showsQuorum }) {
