@@ -345,7 +345,8 @@ def _pair_of(name: str, secret: Json | None, certificate: str = "tls.crt", key: 
         serialization.load_pem_private_key(pair.key, None)
     except (ValueError, binascii.Error) as error:
         raise ConfigError(
-            f"Secret {name} must contain a certificate and its key ({error}); delete the Secret to have it reissued"
+            f"Secret {name} must contain a certificate and its key ({error}); restore it from a backup, or save a "
+            "copy and delete the Secret to have it reissued with a new key"
         ) from error
     return pair
 

@@ -357,9 +357,14 @@ def _settled_condition(spec: QuorumSpec, view: QuorumView, nodes: NodeSet | None
 def _unknown_member(view: QuorumView, nodes: NodeSet | None) -> Condition:
     lost = [pod.name for pod in nodes.pods if pod.is_disk_lost] if nodes is not None else []
     if lost:
+        advice = "Delete its claim and its pod: with an empty disk it becomes a member again"
+        if not view.is_available:
+            advice = (
+                "No majority answers, so delete no claim yet: the volume or the settings may only be the wrong ones"
+            )
         message = (
-            f"{', '.join(lost)}: the disk does not belong to a member, so the node can never vote. Delete its claim "
-            "and its pod: with an empty disk it becomes a member again (see `leaderlease help disks`)"
+            f"{', '.join(lost)}: the disk does not belong to a member, so the node can never vote. {advice} (see "
+            "`leaderlease help disks`)"
         )
         return Condition(ConditionType.UNKNOWN_MEMBER, TRUE, Reason.DISK_LOST, message)
     if view.strangers:

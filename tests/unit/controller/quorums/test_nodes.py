@@ -290,6 +290,9 @@ def test_single_lost_disk_is_reported() -> None:
     assert quorum.check(view("node-0"), seen) == ["MemberLost", "status"]
     assert quorum.condition("UnknownMember") == quorum.condition("AcceptorAmnesia") == ("True", "DiskLost")
     assert quorum.check(view("node-0"), None) == [], "a replica that has not read the pods keeps the condition"
+    assert "Delete its claim" in find(quorum.body["status"], "UnknownMember")["message"]
+    quorum.check(view("node-0", "node-1"), seen)
+    assert "delete no claim" in find(quorum.body["status"], "UnknownMember")["message"]
 
 
 def test_status_reports_pod_placement_and_update_progress() -> None:
