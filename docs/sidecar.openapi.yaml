@@ -546,7 +546,7 @@ components:
             A stable code for `reason`, as in why.md. Empty if there is none. Later releases can add codes to these:
             `DnsFailure`, `UntrustedCA`, `TokenRefused`, `OtherCluster`, `CannotConnect`, `NoMajority`, `DisksLost`,
             `WaitingForEra`, `NotDeclared`, `Paused`, `ObserveOnly`, `NotAdmitted`, `LocksWaiting`, `RequestRefused`,
-            `HealthCheckFailing`, `InjectionMissed`, `SetMismatch` and `Unknown`.
+            `HealthCheckFailing`, `InjectionMissed`, `SetMismatch`, `CertificateRefused` and `Unknown`.
     Event:
       type: object
       required: [id, event, data]

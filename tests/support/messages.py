@@ -37,7 +37,10 @@ UNKNOWN_HOST: Final = "unknown host"
 WRONG_PORT: Final = "clients must use the client port"
 NO_TLS: Final = "TLS: the server does not use it"
 MAY_WANT_TLS: Final = "may require TLS"
-MAY_WANT_CERTIFICATE: Final = "may require a client certificate"
+WANTS_CERTIFICATE: Final = "requires a client certificate, and this client has none"
+OTHER_CA: Final = "another CA has issued it"
+CLOCK_AHEAD: Final = "clock is ahead"
+CLOCK_BEHIND: Final = "clock is behind"
 UNTRUSTED: Final = "its certificate is not trusted"
 
 # The state of a lease, and reasons for losing it.

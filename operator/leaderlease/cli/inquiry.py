@@ -16,6 +16,7 @@ import msgspec
 
 from leaderlease.cli.announced import ask_announced, with_endpoints
 from leaderlease.cli.connection import Connection
+from leaderlease.cli.findings import settings_warnings
 from leaderlease.cli.survey import ask_standings, stop_asking
 from leaderlease.client.queries import read_details, read_record
 from leaderlease.client.sdk import Client
@@ -91,6 +92,10 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
     if lease.spec is None and lease.holder is None:
         may_be_automatic = lease.is_automatic or latest.is_old
         names = await _other_names(connection, latest.endpoint, split_part(name)[0], may_be_automatic=may_be_automatic)
+    notes = _notes(confirmed, unasked)
+    if any(status.learners for status in statuses.values()):
+        # A learner may be a cloned host, which only the warnings of the nodes reveal.
+        notes += tuple(map(connection.advise, settings_warnings(await ask_standings(connection, STRAGGLERS_S))))
     return Facts(
         name=name,
         lease=lease,
@@ -100,11 +105,17 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         unasked=tuple(unasked),
         applicants=tuple(who for one in details for who in one.applicants),
         endpoint_refusals=tuple(refusal for one in details for refusal in one.endpoint_refusals),
+        refused_clients=tuple(
+            (one.status.name, who)
+            for one in confirmed
+            if one.status and one.details
+            for who in one.details.refused_clients
+        ),
         names=names,
         terms=tuple(terms),
         step_downs=tuple(asked for one in details for asked in one.transitions if asked.kind == ASKED),
         now_ms=round(time.time() * 1_000),
-        notes=_notes(confirmed, unasked),
+        notes=notes,
     )
 
 

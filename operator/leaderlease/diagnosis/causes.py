@@ -56,6 +56,7 @@ HEALTH_CHECK_FAILING: Final = "HealthCheckFailing"
 DNS_FAILURE: Final = "DnsFailure"
 UNTRUSTED_CA: Final = "UntrustedCA"
 OTHER_CLUSTER: Final = "OtherCluster"
+CERTIFICATE_REFUSED: Final = "CertificateRefused"
 TOKEN_REFUSED: Final = "TokenRefused"
 CANNOT_CONNECT: Final = "CannotConnect"
 
@@ -82,6 +83,7 @@ OBSTACLES: Final = (
     DNS_FAILURE,
     UNTRUSTED_CA,
     OTHER_CLUSTER,
+    CERTIFICATE_REFUSED,
     TOKEN_REFUSED,
     CANNOT_CONNECT,
     SET_MISMATCH,

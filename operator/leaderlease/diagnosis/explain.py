@@ -17,6 +17,7 @@ from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
 from leaderlease.diagnosis.jobs import between_runs, job_of, job_summary
+from leaderlease.diagnosis.locked_out import with_refused_clients
 from leaderlease.diagnosis.quorum import quorum_cause
 from leaderlease.diagnosis.refusals import relayed_causes
 from leaderlease.diagnosis.seal import (
@@ -67,6 +68,7 @@ def explain(facts: Facts) -> Explanation:
         cause = _set_cause(facts, lease, spec, candidates)
     else:
         cause = _lease_cause(facts, lease, candidates)
+    cause, refusals = with_refused_clients(facts, cause)
     if (job := job_of(facts)) is not None:
         cause = replace(cause, message=f"{cause.message}; {job_summary(job, now_ms=facts.now_ms)}")
     if job is not None or (spec is not None and (spec.keys or (facts.part and facts.parts is None))):
@@ -90,7 +92,7 @@ def explain(facts: Facts) -> Explanation:
         term=term,
         candidates=tuple(Candidate(name, one.reason, one.message) for name, one in candidates),
         transitions=without_api_server_time(facts, terms),
-        notes=(*facts.notes, *_endpoint_notes(facts, cause), *endpoints.gate_notes(facts, cause)),
+        notes=(*facts.notes, *refusals, *_endpoint_notes(facts, cause), *endpoints.gate_notes(facts, cause)),
         job=job,
     )
 

@@ -8,6 +8,7 @@ from leaderlease.diagnosis.sets import Parts
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec, Transition
 from leaderlease.wire.session.periods import JobRecord
+from leaderlease.wire.session.queries import RefusedClient
 from leaderlease.wire.standing import Standing
 
 
@@ -219,6 +220,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         endpoints: The nodes of the lease's quorum, as its sidecars should name them. Empty if unknown.
         applicants: The clients that wait at the nodes, or were refused there. None if the nodes were not asked.
         endpoint_refusals: The refusals that Lease endpoints have reported to the nodes.
+        refused_clients: The connections that have recently failed, each with the name of its node.
         pods: The pods of the namespace that have neither ended nor been deleted. None if they are unknown.
         workloads: The workloads of the namespace. They are read only if no pod explains why nobody leads.
         names: The names of other leases.
@@ -245,6 +247,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     endpoints: tuple[str, ...] = ()
     applicants: tuple[Applicant, ...] | None = None
     endpoint_refusals: tuple[EndpointRefusal, ...] = ()
+    refused_clients: tuple[tuple[str, RefusedClient], ...] = ()
     pods: tuple[PodFacts, ...] | None = None
     workloads: tuple[WorkloadFacts, ...] = ()
     names: frozenset[str] = frozenset()

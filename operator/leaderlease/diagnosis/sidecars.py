@@ -23,6 +23,7 @@ from leaderlease.diagnosis.facts import (
     RefusedWrite,
     SidecarReport,
 )
+from leaderlease.diagnosis.locked_out import REMEDIES
 from leaderlease.log_fields import LogEvent
 from leaderlease.parsing.values import printable_line
 
@@ -152,8 +153,10 @@ def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause |
                 "Check that the operator runs, and that the token is projected for the nodes' audience. To see the log"
             )
             return Cause(reason, f"is refused by the nodes: {words}", advice, log)
+        case causes.CERTIFICATE_REFUSED:
+            return Cause(reason, f"is refused by the nodes: {words}", f"{REMEDIES[reason]}. To see the log", log)
         case causes.UNTRUSTED_CA:
-            advice = "Give the sidecar the nodes' current CA, as `leaderlease help certificates` says. To see the log"
+            advice = f"{REMEDIES[reason]}. To see the log"
             return Cause(reason, f"cannot verify the node that answers: {words}", advice, log)
         case causes.DNS_FAILURE:
             advice = "Check that NetworkPolicies allow DNS, and correct dnsPolicy or dnsConfig in the pod template"

@@ -2,6 +2,7 @@
 
 import errno
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from typing import Final
 
 from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed, LeaderLeaseError
@@ -15,10 +16,23 @@ STALLED: Final = "DiskStalled"
 """The code for a stalled disk. Clients then move to another node, so it reaches no user."""
 OBSTACLES: Final[Mapping[str, str]] = {CauseCode.NO_MAJORITY: NO_MAJORITY, STALLED: DISK_STALLED}
 """The words for each cause that keeps a node from serving for now."""
+OTHER_CA: Final = "another CA has issued it"
+_WRONG_DATE: Final = (9, 10)
+_UNKNOWN_ISSUER: Final = (19, 20)
+"""OpenSSL's codes for a certificate that is not yet valid or has expired, and for a chain that ends at another CA."""
 
 
-def reason_of(error: BaseException) -> str:
-    """Return a short description of a connection error. The address is omitted because the caller already has it."""
+def format_date(unix_s: float) -> str:
+    """Format a time of the wall clock to the minute, so that a message with the present time changes seldom."""
+    return f"{datetime.fromtimestamp(unix_s, UTC):%Y-%m-%d %H:%M} UTC"
+
+
+def reason_of(error: BaseException, now_s: float | None = None) -> str:
+    """Return a short description of a connection error. The address is omitted because the caller already has it.
+
+    Args:
+        now_s: The time of the wall clock. It is shown if the dates of a certificate were refused.
+    """
     if isinstance(error, ConnectionRefusedError):
         return REFUSED
     if isinstance(error, ConnectionResetError):
@@ -30,6 +44,11 @@ def reason_of(error: BaseException) -> str:
     # Use getattr instead of importing ``ssl``, so that a client without TLS avoids the cost of the import.
     untrusted = getattr(error, "verify_message", "")
     if untrusted:
+        code = getattr(error, "verify_code", 0)
+        if code in _WRONG_DATE and now_s is not None:
+            untrusted += f", and the local clock shows {format_date(now_s)}"
+        elif code in _UNKNOWN_ISSUER:
+            untrusted += f", so {OTHER_CA}"
         return f"TLS: its certificate is not trusted ({untrusted})"
     library_reason = getattr(error, "reason", None)
     if library_reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST"):

@@ -111,6 +111,7 @@ def renew(contexts: "Iterable[RenewableContext]", pems: Pems) -> None:
         _load(renewed, pems)
     for context, renewed in pairs:
         context.renewed = renewed
+        context.pems = pems
 
 
 def read(files: Files, *, waits: bool = True) -> Pems:

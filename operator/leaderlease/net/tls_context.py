@@ -26,7 +26,7 @@ class RenewableContext(ssl.SSLContext):
     """A long-lived TLS context that uses the most recently loaded certificates for new connections.
 
     Attributes:
-        pems: The contents of the TLS files when this context was created.
+        pems: The certificates that new connections use.
         renewed: The context created by the latest certificate reload, or None if there has been no reload.
         asked: The server names that clients have requested through SNI, oldest first.
     """

@@ -3,15 +3,20 @@
 Pods change their addresses. Clients, members and bootstrapping nodes all use these arguments.
 """
 
+import contextlib
 import functools
 import ipaddress
+import socket
 import ssl
+import weakref
 from typing import Any, Final, TypedDict
 
 from leaderlease.net.tls_context import RenewableContext, set_setting
 
 STAND_INS_MAX: Final = 8
 """Size of the cache of ``_WithoutName`` contexts, which avoids creating one per connection."""
+_WRONG_NAME: Final = (62, 64)
+"""OpenSSL's codes for a certificate that lacks the host name or the address."""
 
 
 class DialOptions(TypedDict, total=False):
@@ -30,6 +35,37 @@ def dial_options(context: ssl.SSLContext | None, host: str) -> DialOptions:
     if isinstance(context, RenewableContext):
         context = context.renewed or context
     return {"ssl": _stand_in(context), "server_hostname": ""}
+
+
+class Alerting:
+    """Stands for a TLS context in one call of ``create_connection``, and tells a node why its certificate is refused.
+
+    OpenSSL writes an alert, but asyncio and uvloop close the socket without sending it. The node could then not tell a
+    client with a wrong clock or CA from a port scanner. A wrong name is not reported: a client that works also tries
+    announced addresses, which the certificate need not have.
+    """
+
+    def __init__(self, context: ssl.SSLContext, connected: socket.socket) -> None:
+        self._context = context
+        self._socket = connected
+
+    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **options: Any) -> ssl.SSLObject:
+        """Create the TLS connection. Called by the event loop."""
+        connection = self._context.wrap_bio(incoming, outgoing, **options)
+        # A cycle would keep OpenSSL's memory until the garbage collector finds it.
+        vars(connection)["do_handshake"] = functools.partial(self._shake_hands, weakref.ref(connection), outgoing)
+        return connection
+
+    def _shake_hands(self, reference: "weakref.ref[ssl.SSLObject]", outgoing: ssl.MemoryBIO) -> None:
+        connection = reference()
+        assert connection is not None
+        try:
+            type(connection).do_handshake(connection)
+        except ssl.SSLCertVerificationError as error:
+            if getattr(error, "verify_code", 0) not in _WRONG_NAME:
+                with contextlib.suppress(OSError):
+                    self._socket.send(outgoing.read())
+            raise
 
 
 @functools.lru_cache(maxsize=STAND_INS_MAX)

@@ -1,9 +1,9 @@
 """Reads when certificates expire, and words the warnings about it."""
 
-import time
 from typing import Final
 
 from leaderlease.net.pems import Pems
+from leaderlease.net.reasons import format_date
 from leaderlease.net.tls import CA_FLAG, CERT_FLAG
 
 SOON_S: Final = 14 * 86_400
@@ -33,7 +33,7 @@ def ends_of(pems: Pems) -> dict[str, float]:
 
 def describe_expiry(ends_s: float, now_s: float) -> str:
     """Return the predicate of a sentence about a certificate. It has a date, so that it changes only at the expiry."""
-    date = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(ends_s))
+    date = format_date(ends_s)
     return f"expires at {date}" if ends_s > now_s else f"expired at {date}" if ends_s else "has expired"
 
 

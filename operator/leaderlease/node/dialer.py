@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import ipaddress
 import ssl
+import time
 from collections.abc import Iterable
 from typing import Final
 
@@ -72,5 +73,5 @@ class Dialer:
         except ConfigError as error:
             return str(error)
         except (OSError, UnicodeError) as error:
-            return reason_of(error)
+            return reason_of(error, time.time())
         return ""

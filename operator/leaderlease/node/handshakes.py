@@ -25,7 +25,7 @@ from functools import partial
 from typing import Final
 
 from leaderlease.node.descriptors import CONNECTIONS_MAX
-from leaderlease.node.tls_stream import TlsStream
+from leaderlease.node.tls_stream import OnFailed, TlsStream
 
 GROUP_MAX: Final = 4
 KEY_EXCHANGE_TURNS: Final = 4
@@ -55,6 +55,7 @@ class Handshakes:
         accept: Factory that creates the protocol object for a connection.
         limit_s: Timeout that applies separately to a client's first bytes, its handshake and its TLS shutdown.
         has_room: Returns whether another handshake fits into memory, given the number of unfinished ones.
+        on_failed: See ``TlsStream``.
     """
 
     def __init__(
@@ -64,7 +65,9 @@ class Handshakes:
         accept: Callable[[], asyncio.Protocol],
         limit_s: float,
         has_room: Callable[[int], bool],
+        on_failed: OnFailed = lambda peer, error: None,
     ) -> None:
+        self._on_failed = on_failed
         self._has_room = has_room
         self._unfinished: set[socket.socket] = set()
         self._loop = asyncio.get_running_loop()
@@ -166,7 +169,7 @@ class Handshakes:
         try:
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await self._loop.connect_accepted_socket(
-                lambda: TlsStream(self._tls, self._accept(), self._limit_s, on_settled), client
+                lambda: TlsStream(self._tls, self._accept(), self._limit_s, on_settled, self._on_failed), client
             )
         except OSError:  # The client has left.
             on_settled()

@@ -5,11 +5,12 @@ import logging
 import ssl
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 from leaderlease.background import hangup
 from leaderlease.net.listening import bind_address, set_backlog
 from leaderlease.net.reasons import cannot_listen
+from leaderlease.net.tls_refusals import refusal_of_client
 from leaderlease.net.tls_reload import PERIOD_S, Reloader
 from leaderlease.node.addresses import own_names
 from leaderlease.node.config import NodeConfig
@@ -17,10 +18,15 @@ from leaderlease.node.connection import HELLO_TIMEOUT_S
 from leaderlease.node.handshakes import Handshakes
 from leaderlease.parsing.hosts import parse_listen
 
+if TYPE_CHECKING:
+    from leaderlease.net.tls_context import RenewableContext
+
 LISTEN_BACKLOG: Final = 4096
 """The default maximum on Linux. If the backlog overflows, a client resends its SYN only after a second."""
 
 Accept = Callable[[], asyncio.Protocol]
+OnRefused = Callable[[str, str, str], None]
+"""Takes the address of a client, the code of the cause, and the reason."""
 
 logger = logging.getLogger("leaderlease.tls")
 
@@ -40,7 +46,7 @@ class Listeners:
         self.certificates: Reloader | None = None
         self.dial_tls: ssl.SSLContext | None = None
         self._peer_tls: ssl.SSLContext | None = None
-        self._client_tls: ssl.SSLContext | None = None
+        self._client_tls: RenewableContext | None = None
         self._handshakes: Handshakes | None = None
         self._following: asyncio.Task[None] | None = None
         self._logged: list[str] = []
@@ -62,8 +68,10 @@ class Listeners:
             flag="--listen-peer", address=self._config.listen_peer, tls=self._peer_tls, accept=accept
         )
 
-    async def open_for_clients(self, accept: Accept, has_room: Callable[[int], bool]) -> None:
+    async def open_for_clients(self, accept: Accept, has_room: Callable[[int], bool], on_refused: OnRefused) -> None:
         """Start listening on the client port, unless it is already open. For ``has_room``, see ``Handshakes``.
+
+        ``on_refused`` is called for each handshake that fails because of a certificate.
 
         Raises:
             ConfigError: The port cannot be opened.
@@ -75,9 +83,14 @@ class Listeners:
         tls = self._client_tls
         self.clients = await _listen(flag, address, tls=None, accept=accept, is_serving=tls is None)
         if tls is not None:
+
+            def on_failed(peer: Any, error: Exception) -> None:
+                if peer and (refusal := refusal_of_client(error, tls.pems)):
+                    on_refused(f"{peer[0]}:{peer[1]}", *refusal)
+
             # The peer port needs no queue, so members never wait behind clients.
             sockets = [one.dup() for one in self.clients.sockets]
-            self._handshakes = Handshakes(sockets, tls, accept, HELLO_TIMEOUT_S, has_room)
+            self._handshakes = Handshakes(sockets, tls, accept, HELLO_TIMEOUT_S, has_room, on_failed)
             try:
                 for one in sockets:
                     one.listen(LISTEN_BACKLOG)

@@ -4,7 +4,7 @@ The TLS transports of uvloop and asyncio allocate 256 KiB for each connection, a
 pages are touched at first, but more become resident as clients come and go, and nearly all with transparent huge pages.
 
 - The application's protocol learns of a connection only after its handshake. A handshake that fails or takes too long
-  closes the connection.
+  closes the connection. The client first gets OpenSSL's alert, which says why.
 - OpenSSL gets at most ``SLICE_BYTES`` at a time, because its memory buffers never shrink.
 - An orderly close waits for the other side's, within the time limit. Closing a socket with unread data would reset the
   connection, and the client could miss the last message, such as the reason for a refusal.
@@ -19,6 +19,8 @@ from typing import Any, Final, cast
 SLICE_BYTES: Final = 16 << 10
 """The most that one TLS record carries."""
 
+OnFailed = Callable[[Any, Exception], None]
+
 
 class TlsStream(asyncio.Protocol):
     """The protocol of an accepted TCP connection, and the transport of the application's protocol ``app``.
@@ -28,6 +30,7 @@ class TlsStream(asyncio.Protocol):
     Args:
         limit_s: Timeout that applies separately to the handshake and to the shutdown.
         on_settled: Called once, when the handshake has succeeded or the connection has ended without it.
+        on_failed: Called with the remote address and the error if OpenSSL ends the handshake.
     """
 
     _tcp: asyncio.Transport
@@ -39,7 +42,9 @@ class TlsStream(asyncio.Protocol):
         app: asyncio.Protocol,
         limit_s: float,
         on_settled: Callable[[], None] = lambda: None,
+        on_failed: OnFailed = lambda peer, error: None,
     ) -> None:
+        self._on_failed = on_failed
         self._on_settled = on_settled
         self._app = app
         self._limit_s = limit_s
@@ -61,6 +66,8 @@ class TlsStream(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Continue the handshake, and pass what can be decrypted to the application in one call."""
+        if self._error is not None:
+            return
         plain: list[bytes] = []
         has_ended = False
         error = None
@@ -184,7 +191,14 @@ class TlsStream(asyncio.Protocol):
     def _fail(self, error: Exception) -> None:
         # A traceback would keep this object, and OpenSSL's memory, until the garbage collector finds it.
         self._error = error.with_traceback(None)
-        self.abort()
+        if not self._is_made:
+            self._on_failed(self._tcp.get_extra_info("peername"), error)
+        if self._is_made or not self._outgoing.pending:
+            self.abort()
+        else:
+            # The client is about to send its hello. If that met a closed socket, it might never read the alert.
+            self._is_closing = True
+            self._send()
 
     def _start_timer(self) -> None:
         self._stop_timer()

@@ -209,7 +209,7 @@ def test_each_tls_mismatch_has_its_own_error_message(
         ([secured], said.MAY_WANT_TLS),
         ([endpoints.split(",")[0], *files.flags()], said.NO_TLS),
         ([secured, *other.flags()], said.UNTRUSTED),
-        ([secured, "--tls-ca", str(files.ca)], said.MAY_WANT_CERTIFICATE),
+        ([secured, "--tls-ca", str(files.ca)], said.WANTS_CERTIFICATE),
     ]
     for (endpoint, *flags), text in cases:
         refused(cli("get", "--endpoints", endpoint, *flags), 69, text)

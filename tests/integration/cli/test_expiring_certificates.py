@@ -66,7 +66,7 @@ def test_command_says_that_its_own_certificate_has_expired(
     cli: Cli, endpoint: str, tmp_path: Path, command: str
 ) -> None:
     own = lasting(-1, tmp_path)
-    refused(cli(command, "--endpoints", endpoint, *flags(own)), 69, f"{own[0]} expired at")
+    refused(cli(command, "--endpoints", endpoint, *flags(own)), 69, (str(own[0]), "expired at"))
 
 
 @pytest.mark.slow

@@ -52,7 +52,7 @@ async def _clients(stack: contextlib.AsyncExitStack, address: str, pem: Path, *,
     files = {"tls_cert": pem, "tls_key": pem, "tls_ca": pem.with_name("ca.pem")} if has_tls else {}
     listeners = Listeners(NodeConfig(name="a", data=pem.parent, peers=(("a", "a:1"),), listen_client=address, **files))
     stack.callback(listeners.close)
-    await listeners.open_for_clients(HangUp, lambda handshakes: True)
+    await listeners.open_for_clients(HangUp, lambda handshakes: True, print)
     return listeners.client_port
 
 

@@ -169,7 +169,7 @@ async def test_refusal_says_why_is_counted_and_is_logged_once_a_minute(
     short.cluster.run(node_server.SHORTAGE_LOG_MS)
     await short.greet()
     assert caplog.text.count(first.text) == 2
-    assert short.node.driver.stats.sessions_refused == {"hello": 0, "identity": 0, "memory": 3}
+    assert short.node.driver.stats.sessions_refused == {"hello": 0, "identity": 0, "memory": 3, "untrusted": 0}
 
 
 async def test_refused_client_tries_another_node_and_reports_the_reason_if_there_is_none(short: Short) -> None:

@@ -221,6 +221,11 @@ async def test_client_with_certificate_of_another_ca_never_reaches_the_applicati
     await pair.shake_hands()
     pair.client.write(b"hello")
     await pair.send()
+    with pytest.raises(ssl.SSLError, match="UNKNOWN_CA"):
+        await pair.read_to_end()
+    pair.stream.data_received(b"more")
+    assert not pair.tcp.is_closing(), "a reset could discard the alert"
+    pair.wire.shutdown(socket.SHUT_WR)
     assert not await pair.receive()
     assert (pair.app.events, pair.app.received) == ([], b"")
 

@@ -222,7 +222,7 @@ def replace_authority(site: Site, pod: InjectedPod, examples: list[ExamplePod]) 
     [
         ("node", {"usages": ["client auth", "digital signature"]}, said.UNTRUSTED),
         ("node", {"dnsNames": ["elsewhere.example"]}, said.UNTRUSTED),
-        ("operator", {"usages": ["server auth", "digital signature"]}, said.MAY_WANT_CERTIFICATE),
+        ("operator", {"usages": ["server auth", "digital signature"]}, "clientAuth"),
     ],
     ids=["node without server usage", "node with the wrong name", "operator without client usage"],
 )

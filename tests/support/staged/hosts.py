@@ -291,9 +291,11 @@ class Loop(asyncio.BaseEventLoop):
         host.ports[port] = accept if ssl is None else lambda: sslproto.SSLProtocol(self, accept(), ssl, None, True)
         return SimpleNamespace(sockets=[Socket((host.ip, port))], close=partial(host.ports.pop, port, None))
 
-    def _serve_tls(self, listening: list[Socket], tls: Any, accept: Any, limit_s: float, has_room: Any) -> Any:
+    def _serve_tls(
+        self, listening: list[Socket], tls: Any, accept: Any, limit_s: float, has_room: Any, on_failed: Any
+    ) -> Any:
         """Replace a node's queue of handshakes, which needs real sockets."""
-        here().ports[listening[0].own[1]] = lambda: TlsStream(tls, accept(), limit_s)
+        here().ports[listening[0].own[1]] = lambda: TlsStream(tls, accept(), limit_s, on_failed=on_failed)
         return SimpleNamespace(close=lambda: None)
 
     async def _connect(self, addr_infos: dns.Addresses, **options: Any) -> Socket:
@@ -321,6 +323,7 @@ class Loop(asyncio.BaseEventLoop):
             outer = sslproto.SSLProtocol(self, protocol, ssl, is_secure, server_hostname=server_hostname)
         ours, theirs = Stream(self, here(), sock, outer), Stream(self, server, Socket(sock.peer, sock.own), accepted)
         ours.other, theirs.other = theirs, ours
+        vars(sock)["send"] = ours.write
         server.context.copy().run(accepted.connection_made, theirs)
         outer.connection_made(ours)
         if not ssl:

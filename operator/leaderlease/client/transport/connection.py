@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
@@ -10,10 +11,13 @@ from leaderlease.client.transport.failover import Contact
 from leaderlease.errors import CauseCode, RemoteProtocolError
 from leaderlease.net.dns import Names
 from leaderlease.net.reasons import CLOSED, reason_of
+from leaderlease.net.tls_refusals import why_refused
 from leaderlease.wire.codec import CLIENT
 
 if TYPE_CHECKING:
     import ssl
+
+    from leaderlease.net.pems import Pems
 
 WRITE_BUFFER_MAX: Final = 8 << 20
 """The maximum size of the write buffer. If the node stops reading and the buffer fills, the client disconnects."""
@@ -66,6 +70,7 @@ class Connection(asyncio.Protocol):
         self.cause = CauseCode.CANNOT_CONNECT
         self.greeting: object = None
         self.ended: asyncio.Future[None] = loop.create_future()
+        self._pems: Pems | None = None
         self._owner = owner
         self._refresh = refresh
         self._decoder = CLIENT.decoder()
@@ -122,7 +127,11 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Record why the connection closed, and notify the connection's owner."""
         reason = reason_of(exc) if exc is not None else CLOSED
-        if reason == CLOSED and not self._has_heard:
+        # In TLS 1.3, a client finishes its handshake before the node checks its certificate.
+        if not self._has_heard and (refusal := why_refused(exc, self._pems)):
+            self.cause = CauseCode.CERTIFICATE_REFUSED
+            reason = refusal
+        elif reason == CLOSED and not self._has_heard:
             hint = "may require a client certificate, or not accept this one" if self.has_tls else _tls_hint()
             reason = f"{CLOSED} before its hello: it {hint}"
         if self._transport is not None:
@@ -144,7 +153,7 @@ class Connection(asyncio.Protocol):
             self.cause = CauseCode.UNREACHABLE
             self._reason = self._reason or str(error) or f"could not connect within {limit_s * 1000:.0f} ms"
         except (OSError, UnicodeError) as error:
-            self._reason = self._reason or reason_of(error)
+            self._reason = self._reason or reason_of(error, time.time())
             if isinstance(error, socket.gaierror):
                 self.cause = CauseCode.DNS_FAILURE
             elif getattr(error, "verify_message", ""):
@@ -152,6 +161,10 @@ class Connection(asyncio.Protocol):
 
     async def _attach(self, connected: socket.socket, options: dict[str, Any]) -> None:
         loop = asyncio.get_running_loop()
+        if options:
+            from leaderlease.net.tls_dial import Alerting
+
+            options["ssl"] = Alerting(options["ssl"], connected)
         try:
             await loop.create_connection(lambda: self, sock=connected, **options)
         except asyncio.CancelledError:
@@ -166,6 +179,7 @@ class Connection(asyncio.Protocol):
             return {}
         from leaderlease.net.tls_dial import dial_options
 
+        self._pems = getattr(tls, "pems", None)
         route = self.contact.route
         if route.certified:
             return {"ssl": tls, "server_hostname": route.certified}

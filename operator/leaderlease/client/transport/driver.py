@@ -49,13 +49,20 @@ RELEASES_TIMEOUT_S: Final = 2.0
 PAUSE_MIN_MS: Final = 100.0
 """How late a timer must fire for the event loop to be considered paused."""
 REJECTIONS: Final = frozenset(
-    {CauseCode.TOKEN_REFUSED, CauseCode.WAITING_FOR_ERA, CauseCode.DISKS_LOST, CauseCode.REQUEST_REFUSED}
+    {
+        CauseCode.CERTIFICATE_REFUSED,
+        CauseCode.TOKEN_REFUSED,
+        CauseCode.WAITING_FOR_ERA,
+        CauseCode.DISKS_LOST,
+        CauseCode.REQUEST_REFUSED,
+    }
 )
 """The causes of a connection to a node that runs, but does not serve this client."""
 PROVEN_BY_ONE_NODE: Final = (
     CauseCode.OTHER_CLUSTER,
     CauseCode.TOKEN_REFUSED,
     CauseCode.UNTRUSTED_CA,
+    CauseCode.CERTIFICATE_REFUSED,
     CauseCode.WAITING_FOR_ERA,
     CauseCode.DISKS_LOST,
 )
@@ -230,7 +237,9 @@ class SessionDriver:
         if not REJECTIONS.isdisjoint(causes.values()):
             return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons, cause, causes)
         advice = "check the address and make sure that the node is running"
-        if cause is CauseCode.OTHER_CLUSTER:
+        if cause is CauseCode.UNTRUSTED_CA:
+            advice = "check the address, this client's CA and clock, and the node's certificate"
+        elif cause is CauseCode.OTHER_CLUSTER:
             advice = "check the address, or restart this program if the quorum was created again on purpose"
         return ConnectionFailed(f"could not connect to {names}: {why}; {advice}", reasons, cause, causes)
 

@@ -6,6 +6,7 @@ Unlike a client session, this query also works if the node is waiting to join a 
 import asyncio
 import contextlib
 import socket
+import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -16,6 +17,7 @@ from leaderlease.errors import ConnectionFailed, RemoteProtocolError
 from leaderlease.net.dns import Names
 from leaderlease.net.reasons import CLOSED, reason_of
 from leaderlease.net.tls_dial import DialOptions, dial_options
+from leaderlease.net.tls_refusals import why_refused
 from leaderlease.wire.causes import cause_of_rejection
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session import Hello, Refused, own_hello
@@ -53,14 +55,16 @@ async def ask_standing(
     text = arguments.token(token() if callable(token) else token)
     inquiry = Inquiry(permit=permit, hosts=tuple((hosts or {}).items()))
     hello = own_hello("client", name="leaderlease", token=text or "", inquiry=inquiry)
+    context = Credentials(tls).tls
     try:
         place = parse_endpoint(endpoint)
-        options = dial_options(Credentials(tls).tls, place.host)
+        options = dial_options(context, place.host)
         async with asyncio.timeout(timeout_s):
             connected = await Names().connect(ip or place.host, place.port, timeout_s)
             answer = await _exchange(connected, hello, options)
     except (OSError, UnicodeError, RemoteProtocolError) as error:
-        raise ConnectionFailed(f"{endpoint}: {reason_of(error)}", {endpoint: reason_of(error)}) from error
+        reason = why_refused(error, getattr(context, "pems", None)) or reason_of(error, time.time())
+        raise ConnectionFailed(f"{endpoint}: {reason}", {endpoint: reason}) from error
     if answer.standing is not None:
         return answer.standing
     if isinstance(answer, Hello):

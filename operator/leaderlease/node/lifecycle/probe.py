@@ -4,6 +4,7 @@ A query fetches either a node's state or, during a disaster recovery, the data i
 """
 
 import asyncio
+import time
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -54,7 +55,7 @@ async def ask(address: str, hello: Hello, dialer: Dialer) -> Answer:
     try:
         return Answer(address, standing_in(await _exchange(address, hello, dialer, PROBE_TIMEOUT_S)))
     except OSError as error:
-        return Answer(address, silence=reason_of(error))
+        return Answer(address, silence=reason_of(error, time.time()))
 
 
 async def fetch_carried(

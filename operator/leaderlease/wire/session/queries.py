@@ -207,6 +207,15 @@ class EndpointRefusal(msgspec.Struct, frozen=True, array_like=True):
     least_duration_s: int = 0
 
 
+class RefusedClient(msgspec.Struct, frozen=True, array_like=True):
+    """A connection from ``host`` that has failed at a node, before the client could name a lease."""
+
+    host: str
+    cause: str
+    text: str
+    age_ms: int = 0
+
+
 class NoteRefusalRequest(SessionMessage, frozen=True, tag="note"):
     """Ask a node to list a refusal in ``Details``. An empty ``refusal.code`` withdraws the endpoint's previous one."""
 
@@ -227,6 +236,7 @@ class Details(SessionMessage, frozen=True, tag="DE"):
         endpoint_refusals: The refusals that Lease endpoints have recently reported to this node.
         is_idle: Whether this node has seen no grant of a part of this set for as long as it remembers a refusal.
         is_unrenewed: Whether this node knows of no renewal by the holder within its duration, as after an outage.
+        refused_clients: The connections that this node has recently refused. Empty in the answer to a pod.
     """
 
     request: int
@@ -237,3 +247,4 @@ class Details(SessionMessage, frozen=True, tag="DE"):
     endpoint_refusals: tuple[EndpointRefusal, ...] = ()
     is_idle: bool = False
     is_unrenewed: bool = False
+    refused_clients: tuple[RefusedClient, ...] = ()

@@ -37,7 +37,7 @@ class Stats:
         self.part_granted_ms: dict[str, int] = {}
         """When the latest of them was counted."""
         self.protocol_errors: Counter[str] = Counter(peer=0, client=0)
-        self.sessions_refused: Counter[str] = Counter(hello=0, identity=0, memory=0)
+        self.sessions_refused: Counter[str] = Counter(hello=0, identity=0, memory=0, untrusted=0)
         self.requests_refused: Counter[str] = Counter()
         self.leaderless_ms = 0
         self.phase_seconds = {name: Durations(FINE_S) for name in ("prepare", "accept")}

@@ -21,6 +21,7 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.errors import CauseCode, ConfigError, Refusal
+from leaderlease.net.reasons import format_date
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
@@ -194,9 +195,10 @@ class Authenticator:
         if claims["iss"] not in keys.issuers(now_s):
             return f"token: Invalid issuer, this node expects {keys.issuer}"
         if ends_s + LEEWAY_S < now_s:
-            return f"token: expired {now_s - ends_s:.0f} s ago"
+            return f"token: expired {now_s - ends_s:.0f} s ago, and the node's clock shows {format_date(now_s)}"
         if begins_s - LEEWAY_S > now_s:
-            return f"token: not valid for another {begins_s - now_s:.0f} s; check the clocks"
+            clock = f"the node's clock shows {format_date(now_s)}"
+            return f"token: not valid for another {begins_s - now_s:.0f} s, and {clock}; check the clocks"
         try:
             kubernetes = claims["kubernetes.io"]
             if "pod" in kubernetes:

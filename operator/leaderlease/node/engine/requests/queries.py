@@ -22,7 +22,7 @@ from leaderlease.node.engine.grants.declarations import Declarations, Exact
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.requests.freshness import Freshness
-from leaderlease.node.engine.requests.refusals import KEPT_MS, Refusals
+from leaderlease.node.engine.requests.refusals import KEPT_MS, Refusals, RefusedClients
 from leaderlease.node.engine.requests.replay import CONGESTED_MS, Replay
 from leaderlease.node.engine.views.chosen import ChosenValues, Watch
 from leaderlease.parsing.names import parse_name, split_part
@@ -75,6 +75,7 @@ class Queries:
     leases: Leases
     declarations: Declarations
     refusals: Refusals
+    refused_clients: RefusedClients
     freshness: Freshness
     chosen: ChosenValues
     open_sessions: Mapping[Session, Callable[[], bool]]
@@ -273,6 +274,8 @@ class Queries:
             queued = (Applicant(who.holder.name, who.holder.pod_uid, who.info.is_unready) for who in self._queue(name))
             transitions = (*self.chosen.history(name), *self._step_downs(name))
             granted_ms = self.driver.stats.part_granted_ms.get(name)
+            # A pod learns nothing about other namespaces.
+            sees_all = session.principal.is_admin or session.principal.is_viewer
             details = Details(
                 request=message.request,
                 spec=self.declarations.covering(name),
@@ -282,6 +285,7 @@ class Queries:
                 endpoint_refusals=self.refusals.of_endpoints(name),
                 is_idle=granted_ms is None or self.driver.ports.now_ms() - granted_ms > KEPT_MS,
                 is_unrenewed=self._is_unrenewed(LEASE + name),
+                refused_clients=self.refused_clients.recent() if sees_all else (),
             )
             session.push(details)
 

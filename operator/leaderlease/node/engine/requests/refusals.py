@@ -3,10 +3,14 @@
 A refused candidate is in no queue. Without this record, it would look as if nobody had asked.
 A Lease endpoint refuses some requests of its program by itself, and reports those.
 All parts of a set share its record, so that many keys cannot displace the records of other leases.
+A client whose connection is refused has named no lease, so those have a record of their own.
 """
 
+import re
 from collections.abc import Callable
 from typing import Final
+
+from msgspec.structs import replace
 
 from leaderlease.errors import Refusal
 from leaderlease.node.engine.core.relayed import plain_name
@@ -14,12 +18,18 @@ from leaderlease.parsing.names import split_part
 from leaderlease.parsing.values import plain_line
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, EndpointRefusal
+from leaderlease.wire.session.queries import RefusedClient
 
 LEASES_MAX: Final = 256
 """Maximum number of leases with a record. The lease whose last refusal is the oldest is dropped first."""
 KEPT_MS: Final = 60_000
 """How long a refusal is reported. A sidecar repeats its request every few seconds."""
 TEXT_CHARS_MAX: Final = 512
+CLIENTS_MAX: Final = 16
+"""Maximum number of refused connections that a node remembers, and that it logs within ``LOG_MS``."""
+CLIENTS_KEPT_MS: Final = 600_000
+"""How long a refused connection is reported. A program that exits may be restarted only every five minutes."""
+LOG_MS: Final = 60_000
 
 
 class Refusals:
@@ -86,6 +96,36 @@ class Refusals:
         name, _ = split_part(name)
         since_ms = self._now_ms() - KEPT_MS
         return tuple(refusal for at_ms, refusal in self._leases.get(name, {}).values() if at_ms > since_ms)
+
+
+class RefusedClients:
+    """The latest refusal of each kind for each host, for at most ``CLIENTS_MAX`` of them."""
+
+    def __init__(self, now_ms: Callable[[], int]) -> None:
+        self._now_ms = now_ms
+        self._latest: dict[tuple[str, str], tuple[int, RefusedClient]] = {}
+        self._logged_ms: dict[tuple[str, str], int] = {}
+
+    def add(self, host: str, cause: str, reason: str) -> bool:
+        """Record a refused connection. Return whether to log it: each kind is logged once within ``LOG_MS``."""
+        now_ms = self._now_ms()
+        text = _plain_text(reason)
+        # Times and ages differ from one attempt to the next.
+        kind = (host, re.sub(r"\d+", "", text))
+        self._latest.pop(kind, None)
+        self._latest[kind] = (now_ms, RefusedClient(host, cause, text))
+        if len(self._latest) > CLIENTS_MAX:
+            del self._latest[next(iter(self._latest))]
+        self._logged_ms = {one: at_ms for one, at_ms in self._logged_ms.items() if now_ms - at_ms < LOG_MS}
+        if kind in self._logged_ms or len(self._logged_ms) >= CLIENTS_MAX:
+            return False
+        self._logged_ms[kind] = now_ms
+        return True
+
+    def recent(self) -> tuple[RefusedClient, ...]:
+        """Return the recent refusals, oldest first."""
+        aged = (replace(one, age_ms=self._now_ms() - at_ms) for at_ms, one in self._latest.values())
+        return tuple(one for one in aged if one.age_ms < CLIENTS_KEPT_MS)
 
 
 def _plain_text(text: str) -> str:
