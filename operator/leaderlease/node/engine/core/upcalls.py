@@ -88,6 +88,9 @@ class Upcalls(Protocol):
     def on_overdue(self, key: str) -> None:
         """Note that this member's timer for a lease has ended while it has no majority. This call is repeated."""
 
+    def on_given_up(self, key: str, nonce: str) -> None:
+        """Note that the owner of ``nonce`` has asked for a release while no majority answers."""
+
     def on_thawed(self) -> None:
         """Note that this process has not run for a while."""
 

@@ -8,7 +8,6 @@
 """
 
 import heapq
-from functools import partial
 from typing import Final
 
 from leaderlease.node.engine.core.background import in_steps
@@ -38,6 +37,7 @@ class ExpiryTimers:
         self._queued: dict[str, int] = {}
         self._timer: Timer | None = None
         self._timer_at_ms = 0
+        self._due_ms = NEVER
         self.begin()
 
     def begin(self) -> None:
@@ -97,14 +97,18 @@ class ExpiryTimers:
             self._timer.cancel()
         self._timer_at_ms = at_ms
         now_ms = self._driver.ports.now_ms()
-        due_ms = max(now_ms, at_ms)
-        self._timer = self._driver.ports.call_later(due_ms - now_ms, partial(self._on_timer, due_ms))
+        self._due_ms = max(now_ms, at_ms)
+        self._timer = self._driver.ports.call_later(self._due_ms - now_ms, self._on_timer)
 
-    def _on_timer(self, due_ms: int) -> None:
+    def report_freeze(self) -> None:
+        """Report if the process has just been frozen. Old messages can be read before the late timer fires."""
+        if self._timer is not None and self._driver.ports.now_ms() > self._due_ms + FROZEN_MS:
+            self._driver.upcalls.on_thawed()
+
+    def _on_timer(self) -> None:
+        self.report_freeze()
         self._timer = None
         now_ms = self._driver.ports.now_ms()
-        if now_ms > due_ms + FROZEN_MS:
-            self._driver.upcalls.on_thawed()
         for _ in range(EXPIRIES_PER_TURN):
             if not self._heap or self._heap[0] > now_ms:
                 break

@@ -88,6 +88,7 @@ class Releases:
                 if is_given_up:
                     # The client may exit before a majority is available, and no other client knows the nonce.
                     self.leases.take(key, ReleaseQueued(PendingRelease(nonce, ReleaseKind.RELEASED)))
+                    self.driver.upcalls.on_given_up(key, nonce)
             elif value is not None and not value.is_permanent and not is_holder:
                 on_end(value.term, "", "")
             elif value is not None and not value.is_permanent and is_chosen:

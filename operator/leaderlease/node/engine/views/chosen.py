@@ -137,7 +137,6 @@ class ChosenValues:
         was_held = view.holder is not None and not view.ended
         view.ballot = ballot
         view.value = value
-        view.recorded_at_ms = self._now_ms()
         if value.holder is None:
             if was_held or value.term > before:
                 # A term has ended whose start this node missed.
@@ -147,6 +146,7 @@ class ChosenValues:
                 )
         elif value.term > before:
             self._begin(name, view, value, reason)
+        view.recorded_at_ms = self._now_ms()
 
     def ended(self, name: str, term: int, kind: str, renewed_ms: int | None = None, *, is_late: bool = False) -> None:
         """Record the end of a lease term. ``kind`` is either ``released`` or ``expired``.
@@ -404,6 +404,12 @@ class ChosenValues:
         is_late: bool = False,
     ) -> None:
         now_ms = self._now_ms()
+        late_ms = 0
+        if kind == "released" and term == view.term and view.signs and view.signs.given_up_ms is not None:
+            renewed_ms, late_ms, is_late = view.signs.given_up_ms, now_ms - view.signs.given_up_ms, False
+        elif kind == "released":
+            # The release may have waited for this node's return.
+            is_late |= self.absence.sent_ms(now_ms, view.recorded_at_ms) < now_ms
         view.term = term
         view.ended = kind
         # The lease counts as leaderless from the last renewal, not from its expiry.
@@ -411,7 +417,9 @@ class ChosenValues:
         if kind == "expired":
             self._stats.expired += 1
         estimate_ms = now_ms - view.ended_at_ms if is_late else None
-        self._emit(name, view, kind="resync" if is_missed else kind, holder=None, leaderless_ms=estimate_ms)
+        self._emit(
+            name, view, kind="resync" if is_missed else kind, holder=None, leaderless_ms=estimate_ms, late_ms=late_ms
+        )
 
     def _count_grant(self, name: str, reason: str) -> None:
         parent, part = split_part(name)

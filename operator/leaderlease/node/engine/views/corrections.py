@@ -206,6 +206,13 @@ class Views:
         if view is not None and not view.ended and view.ballot == register.accepted:
             self.chosen.note_renewal(view, register).overdue_ms = self._driver.ports.now_ms()
 
+    def on_given_up(self, key: str, nonce: str) -> None:
+        """Note when a holder has stopped. Its release takes effect only after a majority has returned."""
+        view = self.chosen.view_of(key)
+        if view is not None and view.holder is not None and view.holder.nonce == nonce:
+            signs = view.signs = view.signs or Signs()
+            signs.given_up_ms = signs.given_up_ms or self._driver.ports.now_ms()
+
     def on_thawed(self) -> None:
         """Note that this node was frozen. Its connections may have survived, so that nothing else shows the absence."""
         if self._has_majority:
@@ -396,7 +403,10 @@ class Views:
             elif value is not None:
                 # The value does not say whether a vacant lease was released or revoked.
                 is_missed = view is None or (view.term < value.term and chosen.is_behind(view))
-                chosen.record(name, reading.ballot, value, reason="" if value.holder else "resync")
+                # A ballot of this process has granted nothing yet, however long ago it proposed the value.
+                proposer = (reading.ballot.member, reading.ballot.incarnation)
+                reason = "acquired" if proposer == (driver.member, driver.proposer.incarnation) else ""
+                chosen.record(name, reading.ballot, value, reason=reason if value.holder else "resync")
                 if is_missed and value.holder is not None:
                     # Catch-up may be about to store this value, with a full timer.
                     chosen.views[name].signs = Signs(copied_ms=driver.ports.now_ms() + CHECK_MS)

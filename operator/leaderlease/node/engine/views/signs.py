@@ -43,6 +43,7 @@ class Signs(msgspec.Struct, eq=False, gc=False):
         renewed_ms: The latest renewal at any member.
         checked_ms: When a majority last reported the term as held.
         overdue_ms: When this node, without a majority, last found that its timer had ended.
+        given_up_ms: When the holder first asked this node for a release that no majority could answer.
     """
 
     copied_ms: int = UNSEEN
@@ -50,6 +51,7 @@ class Signs(msgspec.Struct, eq=False, gc=False):
     renewed_ms: int = UNSEEN
     checked_ms: int = UNSEEN
     overdue_ms: int = UNSEEN
+    given_up_ms: int | None = None
 
     def is_overdue(self, *, is_corrected: bool) -> bool:
         """Return whether the holder has given no sign of life since the local timer ended without a majority.

@@ -11,7 +11,7 @@ from leaderlease.diagnosis.explanation import Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts
 from leaderlease.diagnosis.terms import combined, terms_in
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.messages import Peek, Renew
+from leaderlease.paxos.messages import Accept, Peek, Release, Renew
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
 from support.nodes import NAME, Client, Cluster, between, holding, nowhere, of_kind, renew_for
@@ -248,7 +248,7 @@ def freeze(cluster: Cluster, members: str, alice: Client) -> None:
     cluster.holds = lambda source, target, message: target in members
     alice.keepalive()
     cluster.run(2_000)
-    cluster.held = [one for one in cluster.held if isinstance(one[2], Renew)]
+    cluster.held = [one for one in cluster.held if isinstance(one[2], Renew | Release | Accept)]
     cluster.loses = lambda source, target, message: any(cluster[at].ports.late is not None for at in (source, target))
     for running in cluster.nodes.keys() - set(members):
         for member in members:
@@ -338,4 +338,58 @@ def test_frozen_minority_does_not_count_the_time_in_which_the_holder_renewed(liv
     alice.cut()
     gap_ms = elect_bob(cluster) - renewed_ms
     assert 1_000 * max(metric(cluster, "leaderless_seconds_total")) == pytest.approx(gap_ms, abs=100)
+    assert told(cluster, "321")[0].leaderless_ms == pytest.approx(gap_ms, abs=100)
+
+
+@pytest.mark.parametrize("member", [1, 2])
+@pytest.mark.parametrize("is_frozen", [False, True])
+def test_release_during_an_outage_counts_from_the_request(is_frozen: bool, member: int) -> None:
+    """The other members hear of the release only when they return."""
+    cluster, alice = leading(member=member)
+    if is_frozen:
+        freeze(cluster, "23", alice)
+    else:
+        cluster.crash(2)
+        cluster.crash(3)
+    released_ms = cluster.now_ms
+    cluster[1].client("alice").release(ALICE)
+    cluster.run(OUTAGE_MS)
+    if is_frozen:
+        thaw(cluster, "23")
+    else:
+        cluster.restart(2)
+        cluster.restart(3)
+    cluster[1].client("alice").release(ALICE)
+    gap_ms = elect_bob(cluster) - released_ms
+    assert 1_000 * max(metric(cluster, "leaderless_seconds_total")) == pytest.approx(gap_ms, abs=2_100)
+    second, first = told(cluster, "321")
+    assert (first.ended_at_ms, second.leaderless_ms) == pytest.approx((released_ms, gap_ms), abs=700)
+
+
+def test_term_that_was_proposed_before_a_freeze_begins_after_it() -> None:
+    """The value carries the time of its proposal, and waits in the sockets together with the release."""
+    cluster, alice = leading()
+    bob = cluster[1].client("bob")
+    cluster.holds = of_kind(Accept, source="1")
+    alice.release(ALICE)
+    bob.acquire(BOB, duration_ms=DURATION_MS)
+    cluster.run()
+    freeze(cluster, "23", alice)
+    bob.cut()
+    cluster.run(OUTAGE_MS)
+    thaw(cluster, "23")
+    cluster.run(500)
+    assert metric(cluster, "leaderless_seconds_total")[0] == pytest.approx(62, abs=0.6)
+
+
+def test_frozen_node_does_not_date_a_release_that_waited_in_its_socket() -> None:
+    cluster, alice = leading()
+    cluster.holds = of_kind(Release, target="3")
+    alice.release(ALICE)
+    cluster.run()
+    freeze(cluster, "3", alice)
+    cluster.run(OUTAGE_MS)
+    thaw(cluster, "3")
+    gap_ms = OUTAGE_MS + 2_020
+    elect_bob(cluster)
     assert told(cluster, "321")[0].leaderless_ms == pytest.approx(gap_ms, abs=100)
