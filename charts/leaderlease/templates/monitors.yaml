@@ -39,7 +39,9 @@ spec:
       path: /metrics
       interval: {{ .interval }}
       honorLabels: true
-      {{- include "leaderlease.scraping" (dict "monitor" . "ours" list) }}
+      {{- /* Every release scrapes all sidecars, so the quorum comes from the pod. */}}
+      {{- $ofPod := dict "targetLabel" "quorum" "sourceLabels" (list "__meta_kubernetes_pod_annotation_leaderlease_dev_quorum") }}
+      {{- include "leaderlease.scraping" (dict "monitor" . "ours" (list $ofPod)) }}
 {{- end }}
 {{- end }}
 {{- end }}

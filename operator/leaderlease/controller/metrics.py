@@ -1,6 +1,7 @@
 """The operator's Prometheus metrics, which use a dedicated registry."""
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, disable_created_metrics
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
@@ -12,10 +13,14 @@ from leaderlease.version import __version__
 
 CertificateState = tuple[Mapping[str, float], bool]
 """When each certificate in use expires (Unix seconds, by kind), and whether the files on disk are invalid."""
-ReadPerLease = Callable[[], Mapping[tuple[str, str], int]]
-"""A function that returns the values of a gauge, by the namespace and the name of a lease."""
-ReadShards = Callable[[], Mapping[tuple[str, str], tuple[int, int]]]
-"""A function that returns the numbers of held shards and of all shards, by the namespace and the name of their set."""
+Key = tuple[str, str]
+"""The namespace and the name of a lease."""
+ReadPerLease = Callable[[], Mapping[Key, int]]
+"""A function that returns the values of a gauge for each lease."""
+ReadShards = Callable[[], Mapping[Key, tuple[int, int]]]
+"""A function that returns the numbers of held shards and of all shards for each set."""
+LabelsOf = Callable[[Key], dict[str, str]]
+"""A function that returns the labels of a lease's series."""
 
 
 class Metrics:
@@ -67,51 +72,38 @@ class Metrics:
         """Register gauges that are computed on each scrape. ``read`` returns (help text, value) pairs keyed by name."""
         self.registry.register(_Gauges(read))
 
-    def demand(self, read: ReadPerLease) -> None:
-        """Register the gauge of the pods that have no leader."""
-        text = "Pods that ask for the lease while nobody leads; 0 if somebody leads."
-        self.registry.register(_PerLease("leaderlease_pods_without_leader", text, read))
-
-    def repeats(self, read: ReadPerLease) -> None:
-        """Register the gauge of the leases whose terms repeat."""
-        text = "Highest term of the lease from before the quorum began to repeat terms."
-        self.registry.register(_PerLease("leaderlease_repeated_term", text, read))
-
-    def shards(self, read: ReadShards) -> None:
-        """Register the gauges of the sets of shards."""
-        self.registry.register(_Shards(read))
+    def leases(self, labels_of: LabelsOf, *, demand: ReadPerLease, repeats: ReadPerLease, shards: ReadShards) -> None:
+        """Register the gauges of the pods that have no leader, of the terms that repeat, and of the sets of shards."""
+        self.registry.register(_PerLease(labels_of, demand, repeats, shards))
 
     def certificates(self, read: Callable[[], Iterable[CertificateState]]) -> None:
         """Register gauges for this process's TLS certificates."""
         self.registry.register(_Certificates(read))
 
 
+@dataclass(eq=False)
 class _PerLease(Collector):
-    def __init__(self, name: str, text: str, read: ReadPerLease) -> None:
-        self._name = name
-        self._text = text
-        self._read = read
+    labels_of: LabelsOf
+    demand: ReadPerLease
+    repeats: ReadPerLease
+    shards: ReadShards
 
     def collect(self) -> Iterable[Metric]:
-        gauge = GaugeMetricFamily(self._name, self._text, labels=["namespace", "lease"])
-        for key, value in self._read().items():
-            gauge.add_metric(key, value)
-        yield gauge
+        text = "Pods that ask for the lease while nobody leads; 0 if somebody leads."
+        yield self._gauge("leaderlease_pods_without_leader", text, self.demand())
+        text = "Highest term of the lease from before the quorum began to repeat terms."
+        yield self._gauge("leaderlease_repeated_term", text, self.repeats())
+        counts = self.shards()
+        totals = {key: total for key, (_, total) in counts.items()}
+        yield self._gauge("leaderlease_operator_shards", "Shards of the set.", totals)
+        owned = {key: held for key, (held, _) in counts.items()}
+        yield self._gauge("leaderlease_operator_shards_held", "Shards that have an owner.", owned)
 
-
-class _Shards(Collector):
-    def __init__(self, read: ReadShards) -> None:
-        self._read = read
-
-    def collect(self) -> Iterable[Metric]:
-        counts = self._read()
-        labels = ["namespace", "lease"]
-        shards = GaugeMetricFamily("leaderlease_operator_shards", "Shards of the set.", labels=labels)
-        owned = GaugeMetricFamily("leaderlease_operator_shards_held", "Shards that have an owner.", labels=labels)
-        for key, (held, total) in counts.items():
-            shards.add_metric(key, total)
-            owned.add_metric(key, held)
-        return (shards, owned)
+    def _gauge(self, name: str, text: str, values: Mapping[Key, int]) -> Metric:
+        gauge = GaugeMetricFamily(name, text)
+        for key, value in values.items():
+            gauge.add_sample(name, self.labels_of(key), value)
+        return gauge
 
 
 class _Certificates(Collector):

@@ -55,6 +55,7 @@ def test_every_panel_has_data_and_distinct_legends(watched: Prometheus) -> None:
         assert panels.faults(watched, selection, needs_data) == []
     assert watched.query_range("leaderlease_host_failures_tolerated"), "no data for a metric that an alert uses"
     assert_rules_are_loaded(watched)
+    assert {one["metric"].get("quorum") for one in watched.query("leaderlease_is_leader")} == {"default"}
 
 
 def assert_rules_are_loaded(prometheus: Prometheus) -> None:

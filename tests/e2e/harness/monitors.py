@@ -85,6 +85,8 @@ def targets(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     for label, value in (metadata.get("labels") or {}).items():
         about[f"pod_label_{_safe(label)}"] = value
         about[f"pod_labelpresent_{_safe(label)}"] = "true"
+    for key, value in (metadata.get("annotations") or {}).items():
+        about[f"pod_annotation_{_safe(key)}"] = value
     for container in (*spec["containers"], *spec.get("initContainers", ())) if status.get("podIP") else ():
         for port in container.get("ports", ()):
             names = {"pod_container_name": container["name"], "pod_container_port_name": port.get("name", "")}
@@ -116,16 +118,15 @@ def scrape_jobs(monitor: Mapping[str, Any], pods: Path) -> Iterator[dict[str, An
                 copy("namespace", "namespace"),
                 copy("pod_container_name", "container"),
                 copy("pod_name", "pod"),
-                *({"target_label": r["targetLabel"], "replacement": r["replacement"]} for r in relabelled(endpoint)),
+                *map(relabeling, endpoint.get("relabelings") or ()),
             ],
         }
 
 
-def relabelled(endpoint: Mapping[str, Any]) -> list[dict[str, str]]:
-    """Return the relabelings of an endpoint. The chart only uses them to set constant labels."""
-    found: list[dict[str, str]] = endpoint.get("relabelings") or []
-    assert all(rule.keys() == {"targetLabel", "replacement"} for rule in found), found
-    return found
+def relabeling(rule: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a relabeling of a PodMonitor as Prometheus spells it."""
+    names = {"sourceLabels": "source_labels", "targetLabel": "target_label", "replacement": "replacement"}
+    return {names[key]: value for key, value in rule.items()}
 
 
 def selected(selector: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

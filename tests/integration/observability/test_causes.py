@@ -23,6 +23,7 @@ from leaderlease.controller.demand import pods_without_leader
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.resource import LABEL_OPERATOR, LEADER_LEASE, LEADER_QUORUM, POD
 from leaderlease.controller.metrics import Metrics
+from leaderlease.controller.web import lease_labels
 from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import causes
 from leaderlease.endpoint.api import metrics as endpoint_metrics
@@ -170,7 +171,8 @@ def operator(
     if is_held:
         watcher._histories.take(watcher.client, Transition(1, NAME, "acquired", 1, ALICE, 1))
     metrics = Metrics()
-    metrics.demand(lambda: pods_without_leader(cache, {"default": watcher}, "leaderlease-system"))
+    demand = partial(pods_without_leader, cache, {"default": watcher}, "leaderlease-system")
+    metrics.leases(partial(lease_labels, cache, "default"), demand=demand, repeats=dict, shards=dict)
     return {'quorum="default",pod="operator"': generate_latest(metrics.registry).decode()}
 
 
@@ -263,6 +265,7 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     causes.OTHER_CLUSTER: IN_THE_POD,
     causes.DNS_FAILURE: NO_CONNECTION,
     causes.UNTRUSTED_CA: NO_CONNECTION,
+    causes.CERTIFICATE_REFUSED: NO_CONNECTION,
     causes.TOKEN_REFUSED: NO_CONNECTION,
     causes.CANNOT_CONNECT: NO_CONNECTION,
     causes.LABEL_TYPO: ((partial(operator, label=f"{LEASE}s"), BLOCKED),),
@@ -289,7 +292,8 @@ def _series(scrapes: Scrapes) -> Iterator[dict[str, str]]:
             # A program repeats its request.
             step = value if name == "leaderlease_endpoint_responses_total" else 0
             if name in QUERIED and not name.endswith("_bucket"):
-                yield {"series": f"{name}{{{added},{own}}}", "values": f"{float(value):f}+{step}x{MINUTES}"}
+                target = added.replace('quorum="default",', "") if "quorum=" in own else added
+                yield {"series": f"{name}{{{target},{own}}}", "values": f"{float(value):f}+{step}x{MINUTES}"}
 
 
 def _case(name: str, scene: Scene, alert: str) -> dict[str, Any]:
@@ -317,3 +321,14 @@ def test_each_reason_fires_its_alert(tmp_path: Path) -> None:
     file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "4m", "tests": tests}))
     done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True, timeout=240, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_operator_names_the_quorum_of_a_lease_unless_it_is_its_own() -> None:
+    """Otherwise the outage of that quorum would page once more for each of its leases."""
+
+    def labels(quorum: str) -> list[str]:
+        (page,) = operator(quorum=quorum).values()
+        return [own for name, own, _ in SAMPLE.findall(page) if name == "leaderlease_pods_without_leader"]
+
+    assert labels("default") == [f'lease="{LEASE}",namespace="{NAMESPACE}"']
+    assert labels("hosts") == [f'lease="{LEASE}",namespace="{NAMESPACE}",quorum="hosts"']

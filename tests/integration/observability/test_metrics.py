@@ -95,9 +95,12 @@ def test_documented_metrics_match_those_exported_by_the_operator() -> None:
     source = "".join(path.read_text() for path in folder.rglob("*.py"))
     gauges = re.findall(r'"(leaderlease_\w+)": \(', source)
     metrics.gauges(lambda: dict.fromkeys(gauges, ("", 0.0)))
-    metrics.demand(lambda: {("shop", "billing"): 1})
-    metrics.repeats(lambda: {("shop", "billing"): 7})
-    metrics.shards(lambda: {("shop", "queues"): (15, 16)})
+    metrics.leases(
+        lambda key: {"namespace": key[0], "lease": key[1]},
+        demand=lambda: {("shop", "billing"): 1},
+        repeats=lambda: {("shop", "billing"): 7},
+        shards=lambda: {("shop", "queues"): (15, 16)},
+    )
     metrics.certificates(lambda: [({"leaf": 1.0, "webhook": 2.0}, False)])
     for one in vars(metrics).values():
         if isinstance(one, Counter | Histogram) and one._labelnames:

@@ -218,6 +218,7 @@ def test_injected_pod_passes_restricted_pod_security_level(api: ApiServer, shop:
     quorum = api.get(f"{GROUP}/leaderquorums/{QUORUM}")
     assert ",".join(quorum["spec"]["endpoints"]) in first["args"]
     assert found["metadata"]["annotations"]["leaderlease.dev/status"] == "injected"
+    assert found["metadata"]["annotations"]["leaderlease.dev/quorum"] == QUORUM
     env = {one["name"]: one.get("value") for one in found["spec"]["containers"][0]["env"]}
     assert env["LEADERLEASE_URL"] == "http://127.0.0.1:4040"
 

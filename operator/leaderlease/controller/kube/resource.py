@@ -38,6 +38,8 @@ ANNOTATION_WARNING: Final = f"{GROUP}/warning"
 
 It is needed because users do not see the webhook's response when a controller creates the pod.
 """
+ANNOTATION_QUORUM: Final = f"{GROUP}/quorum"
+"""The pod annotation that names the sidecar's LeaderQuorum. Prometheus copies it to the label ``quorum``."""
 ANNOTATION_HOST_NETWORK: Final = f"{GROUP}/host-network"
 ANNOTATION_KEEP: Final = f"{GROUP}/keep-while-unready"
 """If this pod annotation is ``true``, an unready pod keeps its lease even when another candidate is ready."""
