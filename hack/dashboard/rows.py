@@ -1,6 +1,6 @@
 """What the dashboard shows.
 
-Nodes and operators have the label ``quorum``, and sidecars do not. Only the panel of alerts needs the chart's rules.
+A sidecar without the label ``quorum`` shows with every quorum. Only the panel of alerts needs the chart's rules.
 """
 
 from typing import Final
@@ -8,7 +8,9 @@ from typing import Final
 from dashboard.panels import BLUE, GRAY, GREEN, ORANGE, RED, Panel, Query, State, graph, tiles, timeline
 
 QUORUM: Final = '{quorum=~"$quorum"}'
-LEASE: Final = '{namespace=~"$namespace", lease=~"$lease"}'
+SIDECAR: Final = '{quorum=~"$quorum|"}'
+OF_SIDECAR: Final = 'quorum=~"$quorum|", namespace=~"$namespace", lease=~"$lease"'
+LEASE: Final = f"{{{OF_SIDECAR}}}"
 QUORUM_LEASE: Final = '{quorum=~"$quorum", namespace=~"$namespace", lease=~"$lease"}'
 LEASE_NAME: Final = "{{namespace}}/{{lease}}"
 NODE_NAME: Final = "{{quorum}}: {{pod}}"
@@ -55,13 +57,14 @@ unless on (quorum, namespace, lease) (leaderlease_has_leader == 1 or leaderlease
 _BLOCKED: Final = f"""(
   leaderlease_candidates_refused{QUORUM_LEASE} > 0
   or leaderlease_pods_without_leader{QUORUM_LEASE} > 0
+  or leaderlease_is_leader{QUORUM_LEASE}
   or leaderlease_is_leader{LEASE} unless on (namespace, lease) leaderlease_has_leader{{quorum!~"$quorum"}}
 ) unless on (namespace, lease) (
   leaderlease_has_leader{QUORUM} == 1
-  or leaderlease_parts_held
-  or leaderlease_is_leader == 1
-  or leaderlease_pods_without_leader == 0
-  or rate(leaderlease_endpoint_responses_total{{reason="NotOpen"}}[2m]) > 0
+  or leaderlease_parts_held{QUORUM}
+  or leaderlease_is_leader{SIDECAR} == 1
+  or leaderlease_pods_without_leader{QUORUM} == 0
+  or rate(leaderlease_endpoint_responses_total{{quorum=~"$quorum|", reason="NotOpen"}}[2m]) > 0
 )"""
 LEADERLESS: Final = f"group by (namespace, lease) ({_first(_WAITING, _BLOCKED)})"
 """The leases that somebody wants and nobody leads."""
@@ -110,7 +113,7 @@ def alerts() -> Panel:
     """No alert is good news only if the rules are loaded, which a recording rule proves."""
     severities = [State(3, "critical", RED), State(2, "warning", ORANGE), State(1, "info", BLUE)]
     none = State(0, "None", GREEN)
-    # Alerts about sidecars have no quorum.
+    # Alerts about sidecars may have no quorum.
     firing = 'alertname=~"LeaderLease.*", alertstate="firing", quorum=~"$quorum|"'
     quiet = _when(none, f"leaderlease:quorum_available:max{QUORUM} unless on () ALERTS{{{firing}}}")
     expression = _first(
@@ -217,12 +220,12 @@ def renewals() -> Panel:
 def sidecars() -> Panel:
     """``connected`` also covers the sidecars that have only sets."""
     none = State(0, "None", GREEN)
-    cut_off = "group by (pod, instance) (leaderlease_connected == 0 or leaderlease_lease_fresh == 0)"
+    cut_off = f"group by (pod, instance) (leaderlease_connected{SIDECAR} == 0 or leaderlease_lease_fresh{SIDECAR} == 0)"
     return tiles(
         "Sidecars that cannot reach a majority",
-        "Sidecars and Lease endpoints of all quorums and leases that have no connection to a node, or no recent "
+        "Sidecars and Lease endpoints of all leases that have no connection to a node, or no recent "
         "answer from a majority. Their pods cannot lead.",
-        Query(_first(f"count({cut_off})", _when(none, "leaderlease_connected")), "Now"),
+        Query(_first(f"count({cut_off})", _when(none, f"leaderlease_connected{SIDECAR}")), "Now"),
         states=[none],
         colours_from={1: ORANGE},
         empty="No sidecars are scraped",
@@ -311,8 +314,9 @@ def locks() -> Panel:
     """A key that is taken is a normal answer."""
 
     def total(counter: str, label: str, values: str) -> str:
-        series = f'leaderlease_{counter}_total{{namespace=~"$namespace", lease=~"$lease", {label}=~"{values}"}}'
-        return _per_minute(f"sum by (namespace, lease, {label})", series)
+        series = f'leaderlease_{counter}_total{{{OF_SIDECAR}, {label}=~"{values}"}}'
+        each_sidecar = _per_minute("max without (job)", series)
+        return f"sum by (namespace, lease, {label}) ({each_sidecar})"
 
     granted = _per_minute("max by (namespace, lease)", f"leaderlease_parts_granted_total{QUORUM_LEASE}")
     return graph(
@@ -409,7 +413,8 @@ def refused_clients() -> Panel:
     return graph(
         "Refused connections and requests",
         "Nodes refuse a client for an invalid token or certificate (`identity`), for another protocol or cluster or "
-        "too many connections (`hello`), or when they are short of `memory`. A forbidden request lacks a permission.",
+        "too many connections (`hello`), or when they are short of `memory`. With `untrusted`, the client refuses the "
+        "node's certificate. A forbidden request lacks a permission.",
         Query(connections, "{{quorum}}: connection ({{reason}})", RED),
         Query(requests, "{{quorum}}: forbidden {{request}}", ORANGE),
         unit="cpm",

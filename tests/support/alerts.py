@@ -30,6 +30,7 @@ class Case:
         series: The input that triggers the alert.
         quiet: Inputs that must not trigger it, keyed by the reason.
         severities: All severities that fire for ``series`` at that time.
+        needs_unlabelled_sidecars: Whether the result holds only while the sidecars lack the label ``quorum``.
     """
 
     alert: str
@@ -39,6 +40,7 @@ class Case:
     series: Series
     quiet: Mapping[str, Series]
     severities: tuple[str, ...] = ("warning",)
+    needs_unlabelled_sidecars: bool = False
 
 
 def named(name: str, labels: Mapping[str, str], **more: str) -> str:
@@ -122,9 +124,37 @@ def clock(error: int, doubt: int) -> Series:
     }
 
 
-def proposals(failed: str, committed: str) -> Series:
-    """Return one node's counters of failed and committed proposals."""
-    return {named("proposals_failed_total", NODE): failed, named("proposals_committed_total", NODE): committed}
+def proposals(failed: str, committed: str, preempted: str = "") -> Series:
+    """Return one node's counters of proposals. A node of an earlier release lacks the last one."""
+    counts = {"failed": failed, "committed": committed, "preempted": preempted}
+    return {named(f"proposals_{kind}_total", NODE): values for kind, values in counts.items() if values}
+
+
+def disconnects(**counts: str) -> Series:
+    """Return three connected nodes, with the lost connections of some links, which are named as in ``links``."""
+    counters = links(**{"ab": "0x80", "ac": "0x80", "bc": "0x80", **counts})
+    return {
+        **links(ab="1x80", ac="1x80", bc="1x80"),
+        **{name.replace("peer_connected", "peer_disconnects_total"): values for name, values in counters.items()},
+    }
+
+
+def losses(gap_s: int, failures: str) -> Series:
+    """Return a node whose two leases are lost each minute, between two scrapes, and its failed renewals."""
+    return {
+        **nodes("quorum_available", "1x80"),
+        **{
+            named("term_taken", NODE, namespace="shop", lease=name): ONE_MORE_EACH_MINUTE
+            for name in ("billing", "mail")
+        },
+        named("leaderless_seconds_total", NODE): " ".join(f"{2 * gap_s * minute}x3" for minute in range(60)),
+        named("renew_failures_total", NODE, reason="quorum"): failures,
+    }
+
+
+def each_minute(*values: object) -> str:
+    """Return the samples of an hour in which these four repeat."""
+    return " ".join(map(str, values * 60))
 
 
 def reconciles(leases: int, looks: str, result: str = "ok") -> Series:
@@ -145,14 +175,40 @@ ANSWERED_STANDBY = {named("is_leader", LEASE, pod="a"): "0x40", named("lease_fre
 SURPLUS = {named("shards_surplus", NODE, **LEASE): "4x40"}
 STALE = {named("lease_fresh", LEASE, pod="billing-0"): "0x20"}
 STANDBY = {named("is_leader", LEASE, pod="a"): "0x40"}
+ONE_MORE_EACH_MINUTE = " ".join(f"{minute}x3" for minute in range(60))
+KEEPS_LOSING = "Quorum default keeps losing its majority."
+EXPIRES_TOMORROW = "A certificate of quorum default expires in 23h 50m 0s."
+LEAF = named("certificate_expiry_timestamp_seconds", NODE, kind="leaf")
+SEEN_BY_A_PEER = named("peer_connected", QUORUM, pod="node-1", peer="node-0")
+REACHES_BOTH = {named("peer_connected", NODE, peer=peer): "1x40" for peer in ("node-1", "node-2")}
 
 CASES = [
     Case("QuorumLost", "4m", QUORUM, "Quorum default has no majority.",
          nodes("quorum_available", "1x8 0x20", "0x28"),
          {"only one node is cut off": nodes("quorum_available", "0x28", "1x28")}, ("critical",)),
+    Case("QuorumLost", "14m", QUORUM, KEEPS_LOSING, nodes("quorum_available", each_minute(1, 1, 1, 0)),
+         {"three short outages": nodes("quorum_available", "1x20 0 1x10 0 1x10 0 1x60"),
+          "one long outage has ended": nodes("quorum_available", "1x20 0x30 1x60"),
+          "one node is cut off again and again": nodes("quorum_available", each_minute(1, 1, 1, 0), "1x80"),
+          "only the scrapes fail": nodes("quorum_available", each_minute(1, 1, 1, "stale"))}, ("critical",)),
+    Case("QuorumLost", "14m", QUORUM, KEEPS_LOSING,
+         losses(gap_s=8, failures=ONE_MORE_EACH_MINUTE),
+         {"the leaders crash": losses(gap_s=8, failures="0x20 9x60"),
+          "the gaps are short": losses(gap_s=2, failures=ONE_MORE_EACH_MINUTE)}, ("critical",)),
+    Case("QuorumLost", "14m", QUORUM, KEEPS_LOSING,
+         {**nodes("quorum_available", each_minute(1, 1, 1, "stale")),
+          named("term", NODE, **LEASE): ONE_MORE_EACH_MINUTE},
+         {"the nodes restart once": {**nodes("quorum_available", "1x20 stale _x4 1x60"),
+                                     named("term", NODE, **LEASE): "1x20 stale _x4 2x60"}}, ("critical",)),
     Case("QuorumUnseen", "6m", QUORUM, "Prometheus no longer sees any node of quorum default.",
          nodes("quorum_available", "1x8 stale", "1x4 stale"),
          {"one node is seen": nodes("quorum_available", "1x8 stale", "1x40")}, ("critical",)),
+    Case("QuorumUnseen", "8m", QUORUM, "Prometheus sees only 1 of the running nodes of quorum default.",
+         {**nodes("quorum_available", "1x40", "1x4 stale", "1x4 stale"), **REACHES_BOTH},
+         {"all are seen": {**nodes("quorum_available", "1x40", "1x40", "1x40"), **REACHES_BOTH},
+          "the others never were": {**nodes("quorum_available", "1x40"), **REACHES_BOTH},
+          "the third is down": {**nodes("quorum_available", "1x40", "1x40", "1x4 stale"), **REACHES_BOTH,
+                                named("peer_connected", NODE, peer="node-2"): "1x4 0x40"}}),
     Case("WaitingForEra", "2m", QUORUM, "The nodes of quorum default wait for a new era.",
          {**nodes("waiting_for_era", "1x20"), **nodes("quorum_available", "0x20")},
          {"the disks are lost": {**nodes("waiting_for_era", "0x20"), **nodes("quorum_available", "0x20")},
@@ -172,10 +228,22 @@ CASES = [
     "other nodes.",
          nodes("peer_connected", "0x40", "0x40", labels={**QUORUM, "peer": "node-2"}),
          {"one of them can": nodes("peer_connected", "0x40", "1x40", labels={**QUORUM, "peer": "node-2"})}),
+    Case("MemberDown", "10m", {**QUORUM, "peer": "node-2"},
+         "Member node-2 of quorum default is unreachable for all other nodes.",
+         disconnects(ac=ONE_MORE_EACH_MINUTE, bc=ONE_MORE_EACH_MINUTE),
+         {"an upgrade, a drain and a resize": disconnects(ac="0x4 1x4 2x4 3x80", bc="0x4 1x4 2x4 3x80"),
+          "only one link breaks": disconnects(ac=ONE_MORE_EACH_MINUTE)}),
     Case("LinkDown", "5m", PEER, "Node node-0 cannot reach node-1, although both run.",
          {**links(ab="1x40", ac="1x40", bc="1x40"), named("peer_connected", PEER): "0x40"},
          {"a node is cut off from all": links(ab="0x40", ac="0x40", bc="1x40"),
           "it took a minute": links(ab="0x4 1x40", ac="1x40", bc="1x40")}),
+    Case("LinkDown", "10m", PEER, "Node node-0 cannot reach node-1, although both run.",
+         {**disconnects(), named("peer_disconnects_total", PEER): ONE_MORE_EACH_MINUTE},
+         {"a node is cut off again and again": disconnects(ab=ONE_MORE_EACH_MINUTE, ac=ONE_MORE_EACH_MINUTE)}),
+    Case("LinkDown", "5m", {**NODE, "peer": "node-0"}, "Two nodes run as node-0, as after a host was cloned.",
+         {**links(ab="1x40", ac="1x40", bc="1x40"), named("peer_connected", NODE, peer="node-0"): "0x40"},
+         {"a learner reaches the member": {**links(ab="1x40", ac="1x40", bc="1x40"),
+                                           named("peer_connected", NODE, peer="node-0"): "1x40"}}),
     Case("MemberLost", "5m", {**QUORUM, "peer": "node-1"}, "Member node-1 of quorum default lost its disk.",
          {named("peer_lost", PEER): "0x4 1x3 0x60"}, {"no disk is lost": {named("peer_lost", PEER): "0x60"}},
          ("info",)),
@@ -190,6 +258,9 @@ CASES = [
          proposals("0+1x120", "0+1x120"),
          {"one in a hundred is no trouble": proposals("0+1x120", "0+100x120"),
           "a few at a quiet time": proposals("0x60 1x30 2x30", "0x120")}),
+    Case("ProposalsFailing", "20m", QUORUM, "40 proposals of quorum default failed in 10 minutes.",
+         proposals("0+3x120", "0+1x120", preempted="0+2x120"),
+         {"other ballots were faster": proposals("0+3x120", "0+1x120", preempted="0+3x120")}),
     Case("RenewalsFailing", "7m", QUORUM, "Quorum default could not confirm renewals of leases.",
          {named("renew_failures_total", NODE, reason="quorum"): "0+1x40"},
          {"others hold what was to be renewed": {named("renew_failures_total", NODE, reason="refused"): "0+1x40"}}),
@@ -249,7 +320,7 @@ CASES = [
          {**ANSWERED_STANDBY, **nodes("quorum_available", "1x2 stale")},
          {"it has no answers either": {**ANSWERED_STANDBY, **nodes("quorum_available", "1x2 stale"),
                                        named("lease_fresh", LEASE, pod="a"): "0x40"}},
-         ("critical",)),
+         ("critical",), needs_unlabelled_sidecars=True),
     Case("SetBlocked", "5m", {**QUORUM, **LEASE}, SET_BLOCKED, parts("1x40"),
          {"other callers take short locks": parts("1x40", granted="0+1x40"),
           "nobody asks": parts("0x40"),
@@ -260,10 +331,10 @@ CASES = [
     Case("DrainStuck", "7m", LEASE, DRAIN_STUCK, draining("2x40", "25 10 0x40"),
          {"it has the configured time": draining("2x40", "900-15x40"),
           "the nodes do not know that time": {**draining("2x40", "900-15x40"), **SURPLUS}}),
-    Case("DrainStuck", "7m", LEASE, DRAIN_STUCK, SURPLUS,
+    Case("DrainStuck", "7m", {**QUORUM, **LEASE}, DRAIN_STUCK, SURPLUS,
          {"shards keep moving": {**SURPLUS, **parts("0x40", granted="0+1x40")},
           "a node lags behind": nodes("shards_surplus", "4x40", "0x40", labels={**QUORUM, **LEASE})}),
-    Case("DrainStuck", "7m", LEASE, DRAIN_STUCK,
+    Case("DrainStuck", "7m", {**QUORUM, **LEASE}, DRAIN_STUCK,
          nodes("shards_surplus", "4x40", "4x40", "0x40", labels={**QUORUM, **LEASE}),
          {"only one of three sees it": nodes("shards_surplus", "4x40", "0x40", "0x40", labels={**QUORUM, **LEASE})}),
     Case("TwoLeaders", "3m", LEASE, "2 pods report that they lead shop/billing.",
@@ -279,16 +350,17 @@ CASES = [
           "one failover": leaderless("1x19 0x1 1x300", "1x300"),
           "one failover of a new lease": leaderless("_x130 1x2 0 1x40", "_x130 1x44"),
           "an outage, which had its own alert": leaderless("1x19 0x59 1x300", "1x300", "1x19 0x53 1x300")}),
-    Case("HighNumberOfLeaderChanges", "18m", LEASE, "shop/billing was taken from its leader 5 times in 15 minutes.",
-         {named("term_taken", LEASE, pod="node-0"): "0x20 1x8 2x8 3x8 4x8 5x60"},
-         {"two handovers of a rollout": {named("term_taken", LEASE, pod="node-0"): "0x20 1x8 2x80"},
-          "a job each minute": {named("term", LEASE, pod="node-0"): "1+1x100",
-                                named("term_taken", LEASE, pod="node-0"): "0x40 _x60"},
+    Case("HighNumberOfLeaderChanges", "18m", {**QUORUM, **LEASE},
+         "shop/billing was taken from its leader 5 times in 15 minutes.",
+         {named("term_taken", NODE, **LEASE): "0x20 1x8 2x8 3x8 4x8 5x60"},
+         {"two handovers of a rollout": {named("term_taken", NODE, **LEASE): "0x20 1x8 2x80"},
+          "a job each minute": {named("term", NODE, **LEASE): "1+1x100",
+                                named("term_taken", NODE, **LEASE): "0x40 _x60"},
           "nodes forget the term when they restart": {
-              named("term_taken", LEASE, pod="node-0"): "0x20 1x8 0x8 2x8 0x80"},
+              named("term_taken", NODE, **LEASE): "0x20 1x8 0x8 2x8 0x80"},
           "a node that was away has an old term": {
-              named("term_taken", LEASE, pod="node-0"): "7x100",
-              named("term_taken", LEASE, pod="node-1"): "3x20 4x8 5x8 6x8 7x60"}}),
+              named("term_taken", NODE, **LEASE): "7x100",
+              named("term_taken", QUORUM, pod="node-1", **LEASE): "3x20 4x8 5x8 6x8 7x60"}}),
     Case("ClientsRefused", "20m", QUORUM, "Nodes of quorum default refused 40 connections in 10 minutes.",
          {named("sessions_refused_total", NODE, reason="identity"): "0+1x120"},
          {"nobody new": {named("sessions_refused_total", NODE, reason="identity"): "40x120"}}),
@@ -328,15 +400,25 @@ CASES = [
     Case("CertificateExpiresSoon", "20m", {**NODE, "kind": "leaf"},
          "The leaf certificate of node-0 expires in 6d 23h 40m 0s.", certificate(7),
          {"it is renewed in time": certificate(30), "the webhook has its own alert": certificate(7, "webhook")}),
-    Case("CertificateExpiresSoon", "10m", {**NODE, "kind": "leaf"},
-         "The leaf certificate of node-0 expires in 23h 50m 0s.", certificate(1),
+    Case("CertificateExpiresSoon", "10m", QUORUM, EXPIRES_TOMORROW, certificate(1),
          {"a week is no emergency": certificate(7)}, ("critical",)),
+    Case("CertificateExpiresSoon", "10m", QUORUM, EXPIRES_TOMORROW,
+         {LEAF: "86400x4 stale", SEEN_BY_A_PEER: "1x4 0x40"},
+         {"the node returns with a new one": {LEAF: "86400x4 stale _x25 9000000x20", SEEN_BY_A_PEER: "1x4 0x26 1x20"},
+          "the node was removed": {LEAF: "86400x4 stale", SEEN_BY_A_PEER: "1x4 stale"}}, ("critical",)),
     Case("WebhookCertificateExpiresSoon", "20m", {**NODE, "kind": "webhook"},
          "The webhook certificate of node-0 expires in 6d 23h 40m 0s.", certificate(7, "webhook"),
          {"it is renewed in time": certificate(30, "webhook"), "it is another certificate": certificate(7)}),
-    Case("WebhookCertificateExpiresSoon", "10m", {**NODE, "kind": "webhook"},
-         "The webhook certificate of node-0 expires in 23h 50m 0s.", certificate(1, "webhook"),
+    Case("WebhookCertificateExpiresSoon", "10m", QUORUM,
+         "The webhook certificate of quorum default expires in 23h 50m 0s.", certificate(1, "webhook"),
          {"a week is no emergency": certificate(7, "webhook")}, ("critical",)),
     Case("CertificateRefused", "7m", NODE, "node-0 cannot use its renewed certificate files.",
          nodes("certificate_refused", "1x40"), {"half-written files, once": nodes("certificate_refused", "1x2 0x40")}),
+    Case("FaultRepeats", "40m", {**QUORUM, "fault": "LeaderLeaseOperatorInactive"},
+         "The fault of LeaderLeaseOperatorInactive was present for 33.33% of the last hour.",
+         nodes("reconcile_is_active", each_minute(1, 0, 0, 1)),
+         {"it is rare": nodes("reconcile_is_active", each_minute(1, 0, 1, 1)),
+          "its own alert has fired": nodes("reconcile_is_active", f"0x20 {each_minute(1, 0, 0, 1)}"),
+          "the quorum keeps losing its majority": {**nodes("reconcile_is_active", each_minute(1, 0, 0, 1)),
+                                                   **nodes("quorum_available", each_minute(1, 1, 1, 0))}}),
 ]  # fmt: skip

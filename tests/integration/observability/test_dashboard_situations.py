@@ -168,6 +168,16 @@ SITUATIONS = {
     "a lease of the same name has a leader in another quorum": Situation(
         {**quorum(leader=0), **quorum("other")}, ONE_LEADERLESS
     ),
+    "a sidecar leads that lease in a quorum that is not selected": Situation(
+        {
+            **quorum(leader=0, waiting=0),
+            **quorum("other"),
+            named("is_leader", at("a"), **LEASE): 0,
+            named("is_leader", LEASE, quorum="other", pod="a"): 1,
+        },
+        ONE_LEADERLESS,
+        {"quorum": ["default"]},
+    ),
     "certificates are near their end": Situation(
         {
             named("certificate_expiry_timestamp_seconds", at("node-0"), kind="leaf"): AT_S + 3 * DAY_S,

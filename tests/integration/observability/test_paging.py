@@ -98,6 +98,18 @@ EXPIRING = {
     **at_nodes("certificate_expiry_timestamp_seconds", DAY_S, [*NODES, OPERATOR], kind="authority"),
     named("certificate_expiry_timestamp_seconds", OPERATOR, kind="webhook"): DAY_S,
 }
+EXPIRING_WITHOUT_NODE_0 = {
+    **{name: value for name, value in EXPIRING.items() if "certificate" in name and 'pod="node-0"' not in name},
+    **system(down=(0,)),
+}
+LOCKED_OUT = {
+    **HEALTHY,
+    **at_nodes("sessions_refused_total", 2, reason="identity"),
+    **at_nodes("has_leader", 0, **LEASES[0]),
+    **at_nodes("candidates_waiting", 0, **LEASES[0]),
+    **{named(name, LEASES[0], pod=pod): 0 for name, pod in product(("is_leader", "lease_fresh"), "ab")},
+    named("pods_without_leader", OPERATOR, **LEASES[0]): 2,
+}
 SHARDS_REFUSED = {**refused(SHARDS), **at_nodes("parts_held", 0, **SHARDS)}
 
 
@@ -119,6 +131,19 @@ SITUATIONS = {
         ["MemberDown", "QuorumUnseen", "WaitingForEra"],
     ),
     "certificates": Situation([(20, EXPIRING)], "CertificateExpiresSoon", ["WebhookCertificateExpiresSoon"]),
+    "a restart beside an expired certificate": Situation(
+        [(10, EXPIRING), (2, EXPIRING_WITHOUT_NODE_0), (10, EXPIRING)],
+        "CertificateExpiresSoon",
+        ["WebhookCertificateExpiresSoon"],
+    ),
+    "an outage of half a minute in every two": Situation(
+        [*[(0.5, system(down=(1, 2))), (1.5, HEALTHY)] * 30, (70, HEALTHY)],
+        "QuorumLost",
+        ["RenewalsFailing"],
+    ),
+    "the sidecars of one lease are locked out": Situation(
+        [(20, LOCKED_OUT)], "CandidatesBlocked", ["ClientsRefused", "SidecarStale"]
+    ),
     "shards refused on hosts": Situation([(20, {**system(has_operator=False), **SHARDS_REFUSED})], "SetBlocked"),
 }
 

@@ -64,7 +64,8 @@ def test_every_alert_fires_only_for_expected_series(tmp_path: Path) -> None:
         tests.append(_unit_test(case, case.series, _expected(case), f"{case.alert} fires"))
         tests += [_unit_test(case, series, [], f"{case.alert}: {why}") for why, series in case.quiet.items()]
     file = tmp_path / "unit-tests.yaml"
-    content = {"rule_files": [str(RULES)], "evaluation_interval": "30s", "tests": tests}
+    order = [group["name"] for group in yaml.safe_load(RULES.read_text())["groups"]]
+    content = {"rule_files": [str(RULES)], "group_eval_order": order, "evaluation_interval": "15s", "tests": tests}
     file.write_text(yaml.safe_dump(content, sort_keys=False))
     _promtool("test", "rules", str(file))
 

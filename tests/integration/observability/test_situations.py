@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
+from itertools import combinations
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,7 @@ from support.prometheus import Prometheus
 from support.sidecars import Sidecars
 from support.staged import alertmanager, happenings, instruments
 from support.staged.happenings import EXPORTS
-from support.staged.series import EVALUATION_S, PERIOD_S, RULES, SCRAPE_S, Vector
+from support.staged.series import EVALUATION_S, PERIOD_S, RULES, SCRAPE_S, Labels, Series, Vector
 from support.staged.shop import KEYS, LEASES, NAMESPACE, NODES, SHARD_COUNT, SHARDS, SYSTEM, Shop, opened
 from support.waiting import PATIENCE_S
 
@@ -183,6 +184,8 @@ TOLERANCE_TILES = {1: Shown("1", "green"), 0: Shown("0", "orange"), -1: NO_MAJOR
 COLOURS = ("green", "blue", "orange", "red")
 NODE_STATES = "State of each node"
 ALERTS = 'ALERTS{alertstate="firing"}'
+TOGETHER_S = 25 * 60
+"""How long two installations are watched."""
 
 Claim = tuple[str, Any, Any]
 """An instrument, what it says, and what is true."""
@@ -204,6 +207,71 @@ def test_instruments_agree_with_what_happened(row: Row, tmp_path: Path) -> None:
     claims += _in_prometheus(row, shop, leaders, tmp_path)
     untrue = [f"{instrument}: {said!r}, and not {true!r}" for instrument, said, true in claims if said != true]
     assert not untrue, "\n".join(untrue)
+
+
+REPEATED = {
+    "a node crashes every 50 s": Row(happenings.a_node_crashes_again_and_again, warns=("MemberDown",)),
+    "a link breaks each minute": Row(
+        partial(happenings.links_break_each_minute, [("node-0", "node-1")]), warns=("LinkDown", "LinkDown")
+    ),
+    "the majority is lost for 20 s of each minute": Row(
+        partial(happenings.links_break_each_minute, list(combinations(NODES, 2))), pages=("QuorumLost",)
+    ),
+}
+"""Faults that come and go. Only the alerts are compared, because the other instruments show a moment."""
+
+
+@pytest.mark.parametrize("row", REPEATED.values(), ids=REPEATED)
+def test_fault_that_comes_and_goes_reaches_a_person_once(row: Row, tmp_path: Path) -> None:
+    with opened(tmp_path) as shop:
+        row.happens(shop)
+    shop.series.repeat(60 * row.minutes)
+    notified = _notified(shop.series, tmp_path)
+    assert _names(notified, is_critical=True) == list(row.pages)
+    # Warnings about the first outages precede the page.
+    assert row.pages or _names(notified, is_critical=False) == list(row.warns)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("label", ["quorum", "cluster"])
+@pytest.mark.parametrize("neighbour", ["healthy and idle", "a lost majority"])
+def test_situations_alert_alike_beside_another_quorum(label: str, neighbour: str, tmp_path: Path) -> None:
+    """Both have the same names, and share Prometheus and Alertmanager. Two releases scrape each sidecar."""
+
+    def record(name: str, folder: str) -> Series:
+        row = TABLE[name]
+        (tmp_path / folder).mkdir()
+        with opened(tmp_path / folder, row.certificate_days) as shop:
+            row.happens(shop)
+            shop.wait(PERIOD_S + 2 * EVALUATION_S)
+        shop.series.repeat(TOGETHER_S - shop.series.end_s)
+        return shop.series
+
+    def placed(place: str, labels: Labels) -> list[Labels]:
+        jobs = [{}] if "quorum" in labels else [{"job": "a"}, {"job": "b"}]
+        return [{**labels, "quorum": "default", label: place, **job} for job in jobs]
+
+    staging = record(neighbour, "staging")
+    for name, row in TABLE.items():
+        both = Series(0)
+        both.take(staging, partial(placed, "staging"))
+        both.take(record(name, name), partial(placed, "production"))
+        notified = _notified(both, tmp_path)
+        for place, true in (("production", row), ("staging", TABLE[neighbour])):
+            own = [one for one in notified if one[label] == place]
+            said = _names(own, is_critical=True), _names(own, is_critical=False)
+            assert said == (sorted(true.pages), sorted(true.warns)), f"{place}, with {name} in production"
+
+
+def _notified(series: Series, folder: Path) -> list[Labels]:
+    queries = [(ALERTS, at_s) for at_s in range(0, series.end_s + 1, EVALUATION_S)]
+    results = series.ask(queries, folder)
+    return alertmanager.notified([labels for labels, _ in results[query]] for query in queries)
+
+
+def _names(alerts: Sequence[Labels], *, is_critical: bool) -> list[str]:
+    chosen = (one for one in alerts if (one["severity"] == "critical") == is_critical)
+    return sorted(one["alertname"].removeprefix("LeaderLease") for one in chosen)
 
 
 def test_real_prometheus_agrees_with_the_row_of_a_lost_majority(tmp_path: Path) -> None:
@@ -352,8 +420,7 @@ def _in_prometheus(row: Row, shop: Shop, leaders: Mapping[str, str], folder: Pat
 
     notified = alertmanager.notified([labels for labels, _ in results[ALERTS, at_s]] for at_s in evaluations)
     for what, is_critical, true in (("pages", True, row.pages), ("warnings", False, row.warns)):
-        names = (one["alertname"] for one in notified if (one["severity"] == "critical") == is_critical)
-        yield what, sorted(name.removeprefix("LeaderLease") for name in names), sorted(true)
+        yield what, _names(notified, is_critical=is_critical), sorted(true)
     yield from _in_the_first_row(row, lambda query: results[query, series.end_s])
     states = {labels["pod"]: value for labels, value in results[dashboard.query_of(NODE_STATES), series.end_s]}
     yield NODE_STATES, tuple(dashboard.shown(NODE_STATES, states[name]).text for name in NODES), row.nodes

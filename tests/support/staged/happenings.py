@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import shutil
+from collections.abc import Sequence
 from functools import partial
 
 from leaderlease import Client, Lease
@@ -100,6 +101,23 @@ def two_nodes_crash_and_return(shop: Shop) -> None:
     shop.wait(OUTAGE_S)
     shop.start_node("node-1")
     shop.start_node("node-2")
+
+
+def a_node_crashes_again_and_again(shop: Shop) -> None:
+    for _ in range(8):
+        shop.kill("node-2")
+        shop.wait(5)
+        shop.start_node("node-2")
+        shop.wait(45)
+
+
+def links_break_each_minute(links: Sequence[tuple[str, str]], shop: Shop) -> None:
+    for _ in range(7):
+        for ends in links:
+            shop.loop.cut(*(shop.processes[name].host for name in ends))
+        shop.wait(20)
+        shop.loop.mend()
+        shop.wait(40)
 
 
 def two_disks_are_lost_and_given_up(shop: Shop) -> None:

@@ -4,7 +4,7 @@ import json
 import re
 import shutil
 import subprocess
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 import yaml
@@ -17,11 +17,7 @@ EVALUATION_S = 30
 PERIOD_S = 300
 """The longest period of anything in a steady installation: the operator checks all objects that often."""
 RULES = CHART_FILES / "rules.yaml"
-KEPT = {
-    *metrics_of(RULES.read_text() + (CHART_FILES / "dashboard.json").read_text()),
-    "up",
-    "leaderlease_leaderless_seconds_total",
-}
+KEPT = {*metrics_of(RULES.read_text() + (CHART_FILES / "dashboard.json").read_text()), "up"}
 """Other metrics are dropped, which saves time."""
 
 _SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
@@ -55,13 +51,22 @@ class Series:
 
     def add(self, number: int, target: Mapping[str, str], text: str) -> None:
         """Store a scrape, as with ``honor_labels``. An empty text means that it failed."""
-        self._last = number
         for name, own, value in _SAMPLE.findall(f"{text}\nup {int(bool(text))}"):
             if name in KEPT:
-                labels = {**target, **dict(_LABEL.findall(own))}
-                series = name + "{" + ",".join(f'{label}="{text}"' for label, text in labels.items()) + "}"
                 shift_s = self._began_at_s if name.endswith("_timestamp_seconds") else 0
-                self._values.setdefault(series, {})[number] = float(value) - shift_s
+                self.put(name, {**target, **dict(_LABEL.findall(own))}, {number: float(value) - shift_s})
+
+    def put(self, name: str, labels: Mapping[str, str], values: Mapping[int, float | None]) -> None:
+        """Store values of one series. None stands for a scrape that lacks it."""
+        series = name + "{" + ",".join(f'{label}="{text}"' for label, text in labels.items()) + "}"
+        self._values.setdefault(series, {}).update((number, one) for number, one in values.items() if one is not None)
+        self._last = max(self._last, *values)
+
+    def take(self, other: "Series", relabel: Callable[[Labels], Iterable[Labels]]) -> None:
+        """Store the series of another installation, each under all the labels that ``relabel`` returns for it."""
+        for series, values in other._values.items():
+            for labels in relabel(dict(_LABEL.findall(series))):
+                self.put(series.partition("{")[0], labels, values)
 
     def repeat(self, seconds: int) -> None:
         """Continue all series for that long, by repeating the last ``PERIOD_S``. Counters go on counting."""
@@ -79,8 +84,8 @@ class Series:
             for number in range(self._last + 1)
         )
 
-    def ask(self, queries: Iterable[Query], folder: Path) -> dict[Query, Vector]:
-        """Return the result of each query.
+    def ask(self, queries: Iterable[Query], folder: Path, every_s: int = EVALUATION_S) -> dict[Query, Vector]:
+        """Return the result of each query, if the rules are evaluated at that interval.
 
         promtool only compares results. So each query is expected to be empty, and the complaints are the answers.
         """
@@ -98,7 +103,7 @@ class Series:
         content = {
             "rule_files": [str(RULES)],
             "group_eval_order": [group["name"] for group in yaml.safe_load(RULES.read_text())["groups"]],
-            "evaluation_interval": f"{EVALUATION_S}s",
+            "evaluation_interval": f"{every_s}s",
             "tests": [test],
         }
         file.write_text(json.dumps(content))
