@@ -143,10 +143,7 @@ def losses(gap_s: int, failures: str) -> Series:
     """Return a node whose two leases are lost each minute, between two scrapes, and its failed renewals."""
     return {
         **nodes("quorum_available", "1x80"),
-        **{
-            named("term_taken", NODE, namespace="shop", lease=name): ONE_MORE_EACH_MINUTE
-            for name in ("billing", "mail")
-        },
+        **dict.fromkeys(TAKEN, ONE_MORE_EACH_MINUTE),
         named("leaderless_seconds_total", NODE): " ".join(f"{2 * gap_s * minute}x3" for minute in range(60)),
         named("renew_failures_total", NODE, reason="quorum"): failures,
     }
@@ -176,6 +173,7 @@ SURPLUS = {named("shards_surplus", NODE, **LEASE): "4x40"}
 STALE = {named("lease_fresh", LEASE, pod="billing-0"): "0x20"}
 STANDBY = {named("is_leader", LEASE, pod="a"): "0x40"}
 ONE_MORE_EACH_MINUTE = " ".join(f"{minute}x3" for minute in range(60))
+TAKEN = [named("term_taken", NODE, namespace="shop", lease=name) for name in ("billing", "mail")]
 KEEPS_LOSING = "Quorum default keeps losing its majority."
 EXPIRES_TOMORROW = "A certificate of quorum default expires in 23h 50m 0s."
 LEAF = named("certificate_expiry_timestamp_seconds", NODE, kind="leaf")
@@ -190,16 +188,21 @@ CASES = [
          {"three short outages": nodes("quorum_available", "1x20 0 1x10 0 1x10 0 1x60"),
           "one long outage has ended": nodes("quorum_available", "1x20 0x30 1x60"),
           "one node is cut off again and again": nodes("quorum_available", each_minute(1, 1, 1, 0), "1x80"),
+          "it would inhibit the page for a lease": leaderless("1x39 0x40", "1x80", "1x8 0x4 1x8 0x4 1x60"),
           "only the scrapes fail": nodes("quorum_available", each_minute(1, 1, 1, "stale"))}, ("critical",)),
     Case("QuorumLost", "14m", QUORUM, KEEPS_LOSING,
          losses(gap_s=8, failures=ONE_MORE_EACH_MINUTE),
          {"the leaders crash": losses(gap_s=8, failures="0x20 9x60"),
+          "three crashes beside an idle lease": {**losses(gap_s=600, failures="0x8 1x8 2x8 3x60"),
+                                                 **dict.fromkeys(TAKEN, "0x8 1x8 2x8 3x60")},
           "the gaps are short": losses(gap_s=2, failures=ONE_MORE_EACH_MINUTE)}, ("critical",)),
     Case("QuorumLost", "14m", QUORUM, KEEPS_LOSING,
          {**nodes("quorum_available", each_minute(1, 1, 1, "stale")),
-          named("term", NODE, **LEASE): ONE_MORE_EACH_MINUTE},
-         {"the nodes restart once": {**nodes("quorum_available", "1x20 stale _x4 1x60"),
-                                     named("term", NODE, **LEASE): "1x20 stale _x4 2x60"}}, ("critical",)),
+          named("term_taken", NODE, **LEASE): ONE_MORE_EACH_MINUTE},
+         {"the leaders hand over": {**nodes("quorum_available", each_minute(1, 1, 1, "stale")),
+                                    named("term", NODE, **LEASE): ONE_MORE_EACH_MINUTE},
+          "a scrape fails after an outage": {**nodes("quorum_available", "1x8 0x8 1x30 stale 1x20"),
+                                             named("term_taken", NODE, **LEASE): "0x17 1x60"}}, ("critical",)),
     Case("QuorumUnseen", "6m", QUORUM, "Prometheus no longer sees any node of quorum default.",
          nodes("quorum_available", "1x8 stale", "1x4 stale"),
          {"one node is seen": nodes("quorum_available", "1x8 stale", "1x40")}, ("critical",)),
@@ -414,8 +417,8 @@ CASES = [
          {"a week is no emergency": certificate(7, "webhook")}, ("critical",)),
     Case("CertificateRefused", "7m", NODE, "node-0 cannot use its renewed certificate files.",
          nodes("certificate_refused", "1x40"), {"half-written files, once": nodes("certificate_refused", "1x2 0x40")}),
-    Case("FaultRepeats", "40m", {**QUORUM, "fault": "LeaderLeaseOperatorInactive"},
-         "The fault of LeaderLeaseOperatorInactive was present for 33.33% of the last hour.",
+    Case("FaultRepeats", "54m", {**QUORUM, "fault": "LeaderLeaseOperatorInactive"},
+         "The fault of LeaderLeaseOperatorInactive was present for 45% of the last hour.",
          nodes("reconcile_is_active", each_minute(1, 0, 0, 1)),
          {"it is rare": nodes("reconcile_is_active", each_minute(1, 0, 1, 1)),
           "its own alert has fired": nodes("reconcile_is_active", f"0x20 {each_minute(1, 0, 0, 1)}"),

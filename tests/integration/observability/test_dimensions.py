@@ -12,7 +12,7 @@ from typing import NamedTuple
 import pytest
 
 from support import dashboard
-from support.alerts import CASES, Case, Series
+from support.alerts import CASES, LEASE, Case, Series
 from support.staged import series as stored
 from support.staged.series import SCRAPE_S, Labels
 
@@ -30,22 +30,15 @@ class Site(NamedTuple):
     Attributes:
         label: The label whose value differs.
         of_sidecar: Returns the labels that each scrape job adds to a sidecar, given those of its nodes.
-        severities: The alerts that are compared.
     """
 
     label: str
     of_sidecar: Callable[[Labels], list[Labels]]
-    severities: tuple[str, ...] = ("critical", "info", "warning")
 
 
 SITES = {
     "two releases scrape each sidecar": Site("quorum", lambda own: [{**own, "job": job} for job in "ab"]),
     "all quorums are named default": Site("cluster", lambda own: [own]),
-    "sidecars have only their cluster": Site("cluster", lambda own: [{"cluster": own["cluster"]}]),
-    # A warning about a sidecar then comes with and without the label.
-    "one of two releases is upgraded": Site(
-        "cluster", lambda own: [{**own, "job": "a"}, {"cluster": own["cluster"], "job": "b"}], ("critical",)
-    ),
 }
 
 
@@ -88,10 +81,10 @@ def _seconds(case: Case) -> int:
     return 60 * int(case.at.removesuffix("m"))
 
 
-def test_every_aggregation_and_join_keeps_the_cluster() -> None:
+def test_every_aggregation_and_join_that_keeps_the_quorum_keeps_the_cluster() -> None:
     for rule in dashboard.rules():
         for labels in re.findall(r"\b(?:by|on) \((.*?)\)", rule["expr"]):
-            assert labels.startswith("cluster"), rule["expr"]
+            assert "quorum" not in labels or labels.startswith("cluster, quorum"), rule["expr"]
 
 
 @pytest.mark.parametrize(
@@ -104,10 +97,9 @@ def test_every_aggregation_and_join_keeps_the_cluster() -> None:
 @pytest.mark.parametrize("batch", range(BATCHES))
 def test_other_quorums_change_no_alert(site: Site, batch: int, tmp_path: Path) -> None:
     cases = CASES[batch::BATCHES]
-    is_labelled = all("quorum" in one for one in site.of_sidecar({"cluster": "", "quorum": ""}))
     inputs: dict[str, tuple[Case, Series, tuple[str, ...]]] = {}
     for number, case in enumerate(cases):
-        if not (is_labelled and case.needs_unlabelled_sidecars):
+        if not case.needs_unlabelled_sidecars:
             inputs[f"{number} {case.alert}"] = case, case.series, case.severities
             inputs |= {f"{number} {case.alert}: {why}": (case, series, ()) for why, series in case.quiet.items()}
     scenes = {place: {name: _samples(one) for name, one in series.items()} for place, (_, series, _) in inputs.items()}
@@ -116,10 +108,28 @@ def test_other_quorums_change_no_alert(site: Site, batch: int, tmp_path: Path) -
     def severities(place: str, case: Case) -> list[str]:
         firing = (labels for labels, _ in results[FIRING, _seconds(case)])
         own = (one for one in firing if (one.get(site.label), one["alertname"]) == (place, f"LeaderLease{case.alert}"))
-        return sorted(one["severity"] for one in own if one["severity"] in site.severities)
+        return sorted(one["severity"] for one in own)
 
     said = {place: severities(place, case) for place, (case, _, _) in inputs.items()}
-    assert said == {place: sorted(set(true) & set(site.severities)) for place, (_, _, true) in inputs.items()}
+    assert said == {place: sorted(true) for place, (_, _, true) in inputs.items()}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "of_sidecar",
+    [
+        pytest.param(lambda own: [{}], id="only the nodes have a cluster"),
+        pytest.param(lambda own: [{"cluster": "the application's own"}], id="the sidecars have another"),
+        pytest.param(lambda own: [{**own, "job": "a"}, {"cluster": "a", "job": "b"}], id="one release is upgraded"),
+    ],
+)
+def test_sidecars_without_a_quorum_page_whatever_their_cluster(of_sidecar, tmp_path: Path) -> None:
+    for case in (case for case in CASES if case.labels == LEASE and case.severities == ("critical",)):
+        for why, series in {"": case.series, **case.quiet}.items():
+            scene = {name: _samples(values) for name, values in series.items()}
+            query = f'ALERTS{{alertstate="firing", alertname="LeaderLease{case.alert}"}}', _seconds(case)
+            firing = _store({"a": scene}, Site("cluster", of_sidecar)).ask([query], tmp_path, every_s=SCRAPE_S)[query]
+            assert len(firing) == (0 if why else 1), f"{case.alert} {why}"
 
 
 def _healthy(case: Case) -> Series:
@@ -151,6 +161,8 @@ WITHOUT_STATE = (
     "WaitingForEra",
 )
 """These alerts count events over a window, so no state of theirs can alternate. An era begins only once."""
+PLANNED = ("DrainStuck", "QuorumDegraded", "SharedHost")
+"""The conditions of these alerts come and go in a rollout, or when hosts are drained."""
 
 
 @pytest.mark.slow
@@ -168,4 +180,4 @@ def test_fault_that_comes_and_goes_raises_an_alert(period: int, tmp_path: Path) 
         (labels["cluster"], labels.get("fault", labels["alertname"]))
         for labels, _ in _store(scenes, site).ask([query], tmp_path, every_s=SCRAPE_S)[query]
     }
-    assert [alert for alert in cases if (alert, f"LeaderLease{alert}") not in fired] == []
+    assert [alert for alert in cases if ((alert, f"LeaderLease{alert}") in fired) == (alert in PLANNED)] == []
