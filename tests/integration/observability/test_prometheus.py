@@ -14,7 +14,8 @@ NO_TLS = "this quorum runs without TLS"
 RARE = "it takes a minute, or nothing of that kind happened"
 WITHOUT_DATA = {
     r"leaderlease_(reconcile|api|injections|host|pods|repeated|operator)_.*": NO_API_SERVER,
-    r"leaderlease_certificate_.*": NO_TLS,
+    r"leaderlease[_:]certificate_.*": NO_TLS,
+    r"leaderlease:lost_to_quorum_.*": "this quorum never loses its majority",
     panels.RARE.pattern: RARE,
 }
 """Metrics that cannot have data here, and why. ``test_rare_data.py`` and the scenarios have them."""
@@ -70,7 +71,7 @@ def test_panel_is_green_after_a_failover(plant: Any, title: str) -> None:
 def test_every_rule_query_succeeds_and_recording_rules_return_data(plant: Any) -> None:
     for rule in dashboard.rules():
         series = plant.prometheus.query_range(rule["expr"])
-        assert series or "alert" in rule, rule["record"]
+        assert series or "alert" in rule or _why_empty({rule["record"]}), rule["record"]
 
 
 def test_every_queried_metric_exists(plant: Any) -> None:
