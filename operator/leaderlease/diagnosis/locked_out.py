@@ -28,14 +28,14 @@ REMEDIES: Final[Mapping[str, str]] = {
 def with_refused_clients(facts: Facts, cause: Cause) -> tuple[Cause, list[str]]:
     """Return ``cause``, with the latest refusal if the lease has no candidate, and notes about the other refusals."""
     lacks_candidate = cause.reason == causes.NO_CANDIDATE
-    found: dict[tuple[str, str], str] = {}
+    found: dict[tuple[str, ...], str] = {}
     for node, one in sorted(facts.refused_clients, key=lambda pair: pair[1].age_ms):
         if one.cause in REMEDIES and (lacks_candidate or one.age_ms < NOTED_MS):
             text = f"a client at {one.host} could not connect to {node} {format_rounded(one.age_ms)} ago: {one.text}"
-            found.setdefault((one.cause, one.host), text)
+            found.setdefault((one.cause, *one.kind), text)
     texts = list(found.values())[:NAMED_MAX]
     if not (texts and lacks_candidate):
         return cause, texts
-    code, _ = next(iter(found))
+    code, *_ = next(iter(found))
     advice = f"That client may be a refused candidate. {REMEDIES[code]}. If it is not: {cause.advice}"
     return replace(cause, message=f"{cause.message}; {texts[0]}", advice=advice), texts[1:]

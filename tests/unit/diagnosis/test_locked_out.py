@@ -47,3 +47,12 @@ def test_latest_refusal_leads_the_advice_and_each_host_is_named_once() -> None:
     names(note, "10.0.0.1", "old token")
     (note,) = explain(replace(facts, lease=LeaseFacts(spec=None, holder=Leader("web"), term=1))).notes
     names(note, "10.0.0.2")
+
+
+def test_each_fault_of_one_host_is_named_once() -> None:
+    texts = ("expired 5 s ago", "expired 6 s ago", "another CA has issued it")
+    refused = tuple(("a", RefusedClient("10.0.0.1", causes.CERTIFICATE_REFUSED, text)) for text in texts)
+    answer = explain(replace(VACANT, refused_clients=refused))
+    names(answer.message, "expired")
+    (note,) = answer.notes
+    names(note, "another CA")

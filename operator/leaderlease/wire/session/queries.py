@@ -1,5 +1,7 @@
 """The messages that read, watch and verify leases."""
 
+import re
+
 import msgspec
 
 from leaderlease.paxos.lease import Holder
@@ -214,6 +216,11 @@ class RefusedClient(msgspec.Struct, frozen=True, array_like=True):
     cause: str
     text: str
     age_ms: int = 0
+
+    @property
+    def kind(self) -> tuple[str, str]:
+        """What the repetitions of this refusal share. Times and ages differ from one attempt to the next."""
+        return self.host, re.sub(r"\d+", "", self.text)
 
 
 class NoteRefusalRequest(SessionMessage, frozen=True, tag="note"):

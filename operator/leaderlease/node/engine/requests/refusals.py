@@ -6,7 +6,6 @@ All parts of a set share its record, so that many keys cannot displace the recor
 A client whose connection is refused has named no lease, so those have a record of their own.
 """
 
-import re
 from collections.abc import Callable
 from typing import Final
 
@@ -109,11 +108,10 @@ class RefusedClients:
     def add(self, host: str, cause: str, reason: str) -> bool:
         """Record a refused connection. Return whether to log it: each kind is logged once within ``LOG_MS``."""
         now_ms = self._now_ms()
-        text = _plain_text(reason)
-        # Times and ages differ from one attempt to the next.
-        kind = (host, re.sub(r"\d+", "", text))
+        refused = RefusedClient(host, cause, _plain_text(reason))
+        kind = refused.kind
         self._latest.pop(kind, None)
-        self._latest[kind] = (now_ms, RefusedClient(host, cause, text))
+        self._latest[kind] = (now_ms, refused)
         if len(self._latest) > CLIENTS_MAX:
             del self._latest[next(iter(self._latest))]
         self._logged_ms = {one: at_ms for one, at_ms in self._logged_ms.items() if now_ms - at_ms < LOG_MS}
