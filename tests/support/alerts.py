@@ -228,11 +228,11 @@ CASES = [
           "a link is down": {**nodes("host_failures_tolerated", "0x80"), **nodes("can_lose", "0x80", "1x80")},
           "a member is down": {**nodes("host_failures_tolerated", "0x80"), **nodes("can_lose", "0x80")}}),
     Case("MemberDown", "5m", {**QUORUM, "peer": "node-2"}, "Member node-2 of quorum default is unreachable for all "
-    "other nodes.",
+    "other nodes, or keeps restarting.",
          nodes("peer_connected", "0x40", "0x40", labels={**QUORUM, "peer": "node-2"}),
          {"one of them can": nodes("peer_connected", "0x40", "1x40", labels={**QUORUM, "peer": "node-2"})}),
     Case("MemberDown", "10m", {**QUORUM, "peer": "node-2"},
-         "Member node-2 of quorum default is unreachable for all other nodes.",
+         "Member node-2 of quorum default is unreachable for all other nodes, or keeps restarting.",
          disconnects(ac=ONE_MORE_EACH_MINUTE, bc=ONE_MORE_EACH_MINUTE),
          {"an upgrade, a drain and a resize": disconnects(ac="0x4 1x4 2x4 3x80", bc="0x4 1x4 2x4 3x80"),
           "only one link breaks": disconnects(ac=ONE_MORE_EACH_MINUTE)}),

@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from support.alerts import nodes
+from support.dashboard import CHART_FILES
 from support.documented import type_in
 from support.manual import block
 from support.prerequisites import require
@@ -54,8 +55,12 @@ SITUATIONS = {
     "the series disappear": (("1x7 stale",) * 3, range(4, 11)),
     "the leader stops, and then the series disappear": (("1x7 0x11 stale",) * 3, range(4, 11)),
     "the lease was never held": ((), range(2, 11)),
+    "the majority is lost": (("1x7 0x40",) * 3, ()),
+    "no node is scraped": (("1x7 stale",) * 3, ()),
 }
 """The samples of each node, 15 s apart, and the minutes at which the alert fires."""
+OUTAGES = ("the majority is lost", "no node is scraped")
+"""The situations in which the quorum shares the samples of the lease. The chart's rules page for them."""
 
 
 def test_rule_fires_while_the_lease_has_no_leader_or_no_series(tmp_path: Path) -> None:
@@ -68,6 +73,8 @@ def test_rule_fires_while_the_lease_has_no_leader_or_no_series(tmp_path: Path) -
     tests = []
     for name, (samples, firing) in SITUATIONS.items():
         series = dict(nodes("has_leader", *samples, labels=ours))
+        series |= nodes("quorum_available", *(samples if name in OUTAGES else ("1x40",)))
+        series |= nodes("quorum_available", "0x40", labels={"quorum": "other"})
         for label in ours:
             series |= nodes("has_leader", "1x40", labels={**ours, label: "other"})
         given = [{"series": key, "values": values} for key, values in series.items()]
@@ -76,6 +83,7 @@ def test_rule_fires_while_the_lease_has_no_leader_or_no_series(tmp_path: Path) -
             for at in range(11)
         ]
         tests.append({"name": name, "interval": "15s", "input_series": given, "alert_rule_test": checks})
-    content = {"rule_files": ["rules.yaml"], "evaluation_interval": "15s", "tests": tests}
+    files = [str(CHART_FILES / "rules.yaml"), "rules.yaml"]
+    content = {"rule_files": files, "evaluation_interval": "15s", "tests": tests}
     (tmp_path / "tests.json").write_text(json.dumps(content))
     type_in("promtool test rules tests.json", tmp_path)

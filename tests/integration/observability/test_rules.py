@@ -99,3 +99,8 @@ def test_runbooks_and_their_index_match_the_alerts() -> None:
     assert sorted(page.stem for page in RUNBOOKS.glob("*.md") if page.stem != "README") == NAMES
     index = (RUNBOOKS / "README.md").read_text()
     assert sorted(set(re.findall(r"\]\((\w+)\.md\)", index))) == NAMES
+
+
+def test_renaming_the_label_cluster_changes_no_annotation() -> None:
+    """The manual replaces this word in the whole file."""
+    assert not [text for rule in ALERTS for text in rule["annotations"].values() if re.search(r"\bcluster\b", text)]
