@@ -113,6 +113,18 @@ LOCKED_OUT = {
 SHARDS_REFUSED = {**refused(SHARDS), **at_nodes("parts_held", 0, **SHARDS)}
 
 
+def unseen_outage(number: int) -> list[tuple[float, State]]:
+    """Return two minutes with an outage that only the counters show. Its renewals fail a scrape before its new term."""
+    idle = {**HEALTHY, **at_nodes("leaderless_seconds_total", 0)}
+    before, after = ({**idle, **at_nodes("term_taken", term, **LEASES[0])} for term in (number, number + 1))
+    return [
+        (0.5, before),
+        (0.5, {**before, **at_nodes("renew_failures_total", 1, NODES[:1], reason="quorum")}),
+        (0.5, {**after, **at_nodes("leaderless_seconds_total", 18)}),
+        (0.5, after),
+    ]
+
+
 class Situation(NamedTuple):
     """The states with their minutes, the one alert that pages, if any, and the others that fire."""
 
@@ -140,6 +152,9 @@ SITUATIONS = {
         [*[(0.5, system(down=(1, 2))), (1.5, HEALTHY)] * 30, (70, HEALTHY)],
         "QuorumLost",
         ["RenewalsFailing"],
+    ),
+    "outages between the scrapes, for an hour": Situation(
+        [state for number in range(30) for state in unseen_outage(number)], "QuorumLost"
     ),
     "the sidecars of one lease are locked out": Situation(
         [(20, LOCKED_OUT)], "CandidatesBlocked", ["ClientsRefused", "SidecarStale"]
