@@ -92,7 +92,7 @@ def without_majority(nodes: Sequence[Seen]) -> str:
     lost = lost_majority(voter.origin, configuration, standings) or next(reports, "")
     if lost:
         return lost
-    if has_disks(nodes):
+    if has_enough_disks(nodes):
         return power_loss(nodes) or "A majority has its disks: check the network, --peers and the certificates"
     first = power_loss(nodes) or START
     if len(nodes) < len(configuration.members):
@@ -100,20 +100,10 @@ def without_majority(nodes: Sequence[Seen]) -> str:
     return f"{first}. If a majority of the disks is lost: `{command}`"
 
 
-def has_disks(nodes: Sequence[Seen]) -> bool:
-    """Return whether the answers show that a majority of the members has its disks."""
-    total = max((node.status.members_total for node in nodes if node.status is not None), default=len(nodes))
-    return has_enough_disks(_standings(nodes), total)
-
-
 def power_loss(nodes: Sequence[Seen]) -> str:
     """Return the advice for nodes that wait after a power loss, unless none does or a recovery has begun."""
-    waits = "" if in_recovery(nodes) else disk_waits(_standings(nodes))
-    return waits and f"{WAIT if has_disks(nodes) else START}. {waits}"
-
-
-def _standings(nodes: Sequence[Seen]) -> dict[str, Standing]:
-    return {node.endpoint: node.standing for node in nodes if node.standing is not None}
+    waits = "" if in_recovery(nodes) else disk_waits(nodes)
+    return waits and f"{WAIT if has_enough_disks(nodes) else START}. {waits}"
 
 
 def in_recovery(nodes: Sequence[Seen]) -> list[Standing]:

@@ -1,17 +1,34 @@
 """Finds the reason why no node could read a lease from a majority."""
 
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, Protocol
 
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts
 from leaderlease.paxos.majority import majority
 from leaderlease.wire.causes import cause_of_standing
+from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import LAST_OWNER, VOTING, WAITING, Standing
 
 WAIT: Final = "Wait, and restart no node"
 START: Final = "Start the nodes that do not run, or restore their network"
+
+
+class Answers(Protocol):
+    """What one endpoint has told ``status`` or ``why``."""
+
+    @property
+    def endpoint(self) -> str:
+        """The address that was asked."""
+
+    @property
+    def status(self) -> NodeStatus | None:
+        """None unless the node serves clients."""
+
+    @property
+    def standing(self) -> Standing | None:
+        """None unless the node answers. That for a client with a token may have only a reason and a cause."""
 
 
 def quorum_cause(facts: Facts) -> Cause:
@@ -38,8 +55,7 @@ def quorum_cause(facts: Facts) -> Cause:
             return Cause(causes.WAITING_FOR_ERA, message, "See what each node waits for", status)
     if lost := next((one.reason for one in standings if cause_of_standing(one) == causes.DISKS_LOST), ""):
         return Cause(causes.DISKS_LOST, lost, "Read `leaderlease help disks`, and check each node", status)
-    by_endpoint = {node.endpoint: node.standing for node in facts.nodes if node.standing is not None}
-    waits = disk_waits(by_endpoint)
+    waits = disk_waits(facts.nodes)
     if statuses:
         best = max(statuses, key=lambda one: one.members_healthy)
         count = f"nodes that work together: {best.members_healthy} of {best.members_total}"
@@ -48,14 +64,14 @@ def quorum_cause(facts: Facts) -> Cause:
     # A node of an earlier release tells a client with a token only in words why it waits.
     told = waits or next((f"{name}: {one.reason}" for name, one in named if one.reason), "")
     message = f"no lease is granted or renewed without a majority, and only permanent locks stay held; {count}"
-    total = max((one.members_total for one in statuses), default=len(facts.nodes))
-    is_enough = waits and has_enough_disks(by_endpoint, total)
+    is_enough = waits and has_enough_disks(facts.nodes)
     advice = f"{WAIT if is_enough else START}. To see each node"
     return Cause(causes.NO_MAJORITY, f"{message}. {told}" if told else message, advice, status)
 
 
-def disk_waits(standings: Mapping[str, Standing]) -> str:
-    """Return which nodes wait after a power loss, and how long, given the standing at each endpoint. Empty if none."""
+def disk_waits(nodes: Sequence[Answers]) -> str:
+    """Return which nodes wait after a power loss, and how long. Empty if none."""
+    standings = _by_endpoint(nodes)
     waiting = {one.name or endpoint: one.reason for endpoint, one in standings.items() if _waits_for_disk(one)}
     if not waiting:
         return ""
@@ -63,13 +79,10 @@ def disk_waits(standings: Mapping[str, Standing]) -> str:
     return f"These nodes have their disks, and continue by themselves: {', '.join(waiting)}. {name}: {reason}"
 
 
-def has_enough_disks(standings: Mapping[str, Standing], total: int) -> bool:
-    """Return whether a majority of the members votes, or will vote when its wait after a power loss has ended.
-
-    Args:
-        standings: The standing at each endpoint. That for a client with a token may have only a reason and a cause.
-        total: The number of members, in case no standing lists them.
-    """
+def has_enough_disks(nodes: Sequence[Answers]) -> bool:
+    """Return whether a majority of the members votes, or will vote when its wait after a power loss has ended."""
+    standings = _by_endpoint(nodes)
+    total = max((node.status.members_total for node in nodes if node.status is not None), default=len(nodes))
     known = (one.configuration for one in standings.values() if one.configuration is not None)
     latest = max(known, key=lambda one: (one.era, one.epoch), default=None)
     intact = {
@@ -79,6 +92,10 @@ def has_enough_disks(standings: Mapping[str, Standing], total: int) -> bool:
         if latest is None or not one.member or latest.member(one.member) is not None
     }
     return len(intact) >= majority(len(latest.members) if latest is not None else total)
+
+
+def _by_endpoint(nodes: Sequence[Answers]) -> dict[str, Standing]:
+    return {node.endpoint: node.standing for node in nodes if node.standing is not None}
 
 
 def _waits_for_disk(standing: Standing) -> bool:
