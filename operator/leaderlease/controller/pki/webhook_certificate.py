@@ -13,6 +13,7 @@ from typing import Final
 from leaderlease.background import hangup
 from leaderlease.errors import ConfigError
 from leaderlease.net import tls
+from leaderlease.net.reasons import format_date
 from leaderlease.net.tls_reload import PERIOD_S, Reloader
 
 SOON_S: Final = 7 * 86_400
@@ -66,7 +67,7 @@ class Certificate:
         left_s = self.ends_at_s - (time.time() if now_s is None else now_s)
         if left_s > 0:
             return "ok"
-        when = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(self.ends_at_s))
+        when = format_date(self.ends_at_s)
         return f"the certificate {self._cert} expired at {when}, so no pod is injected: renew its Secret"
 
     def _warn(self) -> None:
