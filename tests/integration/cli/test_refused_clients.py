@@ -150,8 +150,7 @@ def test_expired_certificate_is_named_everywhere_until_its_file_is_renewed(
     names(answer["notes"][0], "127.0.0.1", "expired")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("has_uvloop", [True, False])
+@pytest.mark.parametrize("has_uvloop", [pytest.param(True, marks=pytest.mark.slow), False])
 @pytest.mark.parametrize(
     ("make", "cause", "at_client", "label", "at_node"),
     [

@@ -34,8 +34,11 @@ def test_commands_say_to_wait_after_a_power_loss(own_quorum: Quorum) -> None:
     names(type_in(f"leaderlease quorum recover --give-up {quorum.cluster}", quorum.nodes).err, "needs no recovery")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("has_own_address", [False, True], ids=["same settings", "own address in --peers"])
+@pytest.mark.parametrize(
+    "has_own_address",
+    [False, pytest.param(True, marks=pytest.mark.slow)],
+    ids=["same settings", "own address in --peers"],
+)
 def test_cloned_host_is_named_and_the_advice_removes_it(own_quorum: Quorum, has_own_address: bool) -> None:
     """The clone looks like a restart, so it becomes the member. The original starts again as a learner."""
     quorum, original = own_quorum, own_quorum.nodes[2]
