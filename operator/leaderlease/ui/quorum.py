@@ -1,18 +1,15 @@
 """Turns the answers of the nodes into the rows of the view "Quorum"."""
 
 from collections.abc import Sequence
-from typing import Final
 
 import msgspec
 
+from leaderlease.diagnosis import node_states
 from leaderlease.paxos.ballot import shown_counter
 from leaderlease.ui.probe import Probe
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.session.members import MemberInfo
-from leaderlease.wire.standing import LEARNING, VOTING, name_at
-
-UNREACHABLE: Final = "unreachable"
-STALLED: Final = "disk stalled"
+from leaderlease.wire.standing import name_at
 
 
 class Health(msgspec.Struct, frozen=True):
@@ -78,23 +75,22 @@ def describe_nodes(probes: Sequence[Probe]) -> list[Node]:
     nodes = [_describe(probe) for probe in probes]
     statuses = [status for probe in probes if (status := probe.status) is not None]
     epoch = max((status.epoch for status in statuses), default=0)
-    peers = [peer for status in statuses if status.epoch == epoch for peer in status.peers]
+    peers = [(status.name, *peer) for status in statuses if status.epoch == epoch for peer in status.peers]
     listed = {node.member for node in nodes}
-    missing = {member: name for name, member, _, _ in peers if member not in listed}
-    reached = {member for _, member, is_reachable, _ in peers if is_reachable}
+    missing = {member: name for _, name, member, _, _ in peers if member not in listed}
     unnamed = [node for node in nodes if not node.name]
     standings = [probe.standing for probe in probes]
     for member, name in missing.items():
         same = [node for node in unnamed if name_at(node.endpoint, standings) == name]
         if same := same or (unnamed if len(unnamed) == len(missing) == 1 else []):
             same[0].name, same[0].member = name, member
-        elif member in reached:
-            nodes.append(Node(name, member, "", VOTING, "other members reach it; no endpoint of this page does"))
         else:
-            nodes.append(Node(name, member, "", UNREACHABLE, "the other members do not reach it"))
+            nodes.append(Node(name, member, "", node_states.UNREACHABLE, "the other members do not reach it"))
     for node in nodes:
-        if node.state == UNREACHABLE and node.member in reached:
-            node.state, node.reason = VOTING, f"other members reach it, but this page does not: {node.reason}"
+        seen_by = {asker for asker, _, member, is_reachable, _ in peers if is_reachable and member == node.member}
+        if node.state == node_states.UNREACHABLE and seen_by:
+            why = f", but this page does not: {node.reason}" if node.endpoint else "; no endpoint of this page does"
+            node.state, node.reason = node_states.silent(seen_by), f"other members reach it{why}"
     return sorted(nodes, key=lambda node: (not node.name, len(node.name), node.name))
 
 
@@ -108,13 +104,13 @@ def _describe(probe: Probe) -> Node:
     status, standing = probe.status, probe.standing
     reason = standing.reason if standing is not None else probe.failure
     if status is not None:
-        state = STALLED if status.is_disk_stalled else VOTING
+        state = node_states.serving(is_disk_stalled=status.is_disk_stalled)
         return Node(status.name, status.member, probe.endpoint, state, reason, _figures(status, probe.round_trip_ms))
     if standing is not None:
-        state = "learner" if standing.state == LEARNING else standing.state
+        state = node_states.not_serving(standing.state)
         return Node(standing.name, standing.member, probe.endpoint, state, reason)
     name, member = (probe.last.name, probe.last.member) if probe.last is not None else ("", "")
-    return Node(name, member, probe.endpoint, UNREACHABLE, reason)
+    return Node(name, member, probe.endpoint, node_states.UNREACHABLE, reason)
 
 
 def _figures(status: NodeStatus, round_trip_ms: float) -> Figures:

@@ -64,10 +64,8 @@ def test_status_lists_every_node_and_reports_fault_tolerance(ask: Cli, quorum: L
     ran = ask("status")
     assert ran.code == 0
     heading, *rows, words = ran.out.splitlines()
-    columns = ["NODE", "ENDPOINT", "STATE", "MEMBER", "INCARNATION", "EPOCH", "BALLOT", "FSYNC", "P99", "ROUND", "TRIP"]
-    assert heading.split()[:11] == columns
+    assert " ".join(heading.split()) == "NODE ENDPOINT STATE FSYNC P99 ROUND TRIP LEASES SESSIONS VERSION"
     assert [row.split()[:3] for row in rows] == [[node.name, node.endpoint, "reachable"] for node in quorum.nodes]
-    assert all(len(row.split()[3]) == 36 for row in rows)
     assert [line.split()[-1] for line in (heading, *rows)] == ["VERSION", *[leaderlease.__version__] * 3]
     names(words, "3 of 3 nodes", "1 more")
 
@@ -79,7 +77,7 @@ def test_status_supports_json_and_yaml_output(ask: Cli) -> None:
     for node in found["nodes"]:
         assert node["is_reachable"] is True
         assert node["round_trip_ms"] > 0
-        assert (node["epoch"], node["incarnation"]) == (1, 1)
+        assert (node["state"], node["epoch"], node["incarnation"], len(node["member"])) == ("voting", 1, 1, 36)
         assert len(node["peers"]) == 2
     assert yaml.safe_load(ask("status", "-o", "yaml").out)["quorum"] == found["quorum"]
 
@@ -96,9 +94,16 @@ def test_status_shows_why_an_endpoint_is_unreachable(cli: Cli, quorum: LocalQuor
 def test_status_does_not_call_a_member_unreachable_if_only_its_endpoint_is_wrong(cli: Cli, quorum: LocalQuorum) -> None:
     ran = cli("status", "--endpoints", ",".join((*quorum.endpoints[:2], NOBODY)))
     *_, row, note, words = ran.out.splitlines()
-    names(row, "node-2", NOBODY, "seen by node-0, node-1")
+    names(row, "node-2", NOBODY, "seen by 2 nodes")
     names(note, NOBODY, said.REFUSED, "other members reach node-2")
     names(words, "3 of 3 nodes")
+
+
+def test_status_says_why_a_member_that_it_has_not_asked_is_unreachable(cli: Cli, tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path, 3) as quorum:
+        quorum.kill(quorum.nodes[2])
+        note = "node-2: it is not in the endpoints, and no node that has answered reaches it"
+        until("the note appears", lambda: note in cli("status", "--endpoints", quorum.endpoints[0]).out.splitlines())
 
 
 def test_status_shows_unreachable_member_in_a_single_row() -> None:

@@ -78,7 +78,7 @@ def test_page_follows_the_loss_of_one_node_then_of_all_and_their_return(
     client.acquire(NAME, "bob", duration="never")
     expect_leader(page, "bob")
     expect(tiles).to_have_text(["Available", "2 of 3", "0", "1"])
-    expect(states).to_have_text(["Unreachable", "Voting", "Voting"])
+    expect(states).to_have_text(["Unreachable", "Reachable", "Reachable"])
     quorum.start_learner()
     expect(members.get_by_role("group", name="Learners")).to_contain_text(re.compile("node-3.*100 %"))
     assert_accessible(members)

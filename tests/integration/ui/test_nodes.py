@@ -37,7 +37,8 @@ def states(tab: Tab) -> dict[str, str]:
 def test_member_at_a_wrong_endpoint_is_not_shown_as_unreachable(quorum: LocalQuorum, tmp_path: Path) -> None:
     with Ui(tmp_path, [*quorum.endpoints[:2], f"127.0.0.1:{free_ports(1)[0]}"]) as ui:
         tab = Tab(ui)
-        tab.until("live", lambda: states(tab) == {node.name: "voting" for node in quorum.nodes})
+        expected = {"node-0": "reachable", "node-1": "reachable", "node-2": "seen by 2 nodes"}
+        tab.until("live", lambda: states(tab) == expected)
         assert "other members reach it" in tab.state["nodes"][2]["reason"]
 
 
@@ -92,7 +93,7 @@ def test_members_that_the_page_cannot_ask_are_listed(quorum: LocalQuorum, tmp_pa
     with Ui(tmp_path, quorum.endpoints[:1], "--token-file", tmp_path / "token") as ui:
         tab = Tab(ui)
         tab.until("live", lambda: tab.state["health"]["can_lose"] == 1)
-        assert states(tab) == {"node-0": "voting", "node-1": "voting", "node-2": "voting"}
+        assert states(tab) == {"node-0": "reachable", "node-1": "seen by node-0", "node-2": "seen by node-0"}
         first, *others = tab.state["nodes"]
         assert first["figures"]["peers"].keys() == {node["member"] for node in others}
         assert [(node["endpoint"], node["figures"]) for node in others] == [("", None)] * 2
@@ -237,7 +238,7 @@ def test_learner_is_shown_until_it_is_a_member(tmp_path: Path) -> None:
         tab = Tab(ui)
         tab.until("live", lambda: [(one["name"], one["percent"]) for one in tab.state["learners"]] == [("node-1", 100)])
         client.quorum.add("node-1")
-        tab.until("live", lambda: not tab.state["learners"] and states(tab).get("node-1") == "voting")
+        tab.until("live", lambda: not tab.state["learners"] and states(tab).get("node-1") == "reachable")
         assert tab.state["nodes"][0]["figures"]["epoch"] == 2
 
 

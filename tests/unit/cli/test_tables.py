@@ -28,11 +28,17 @@ def lease_table(name: str = "production/billing", holder: str = PODS[0]) -> Tabl
     return leases._table([LeaseInfo(name, "held", Holder(holder, "", ""), TERM, 3_000, 2_000, now_ms, PODS[1:])])
 
 
+def serving_node(name: str, endpoint: str, **fields: object) -> dict[str, object]:
+    node = {"is_reachable": True, "name": name, "endpoint": endpoint, "is_disk_stalled": False, "version": "0.12.0"}
+    return node | {"fsync_p99_ms": 123.4, "round_trip_ms": 123.4, "leases_held": 50_000, "sessions": 20_000} | fields
+
+
+def other_node(name: str, endpoint: str, state: str = "unreachable", **fields: object) -> dict[str, object]:
+    return {"is_reachable": False, "name": name, "endpoint": endpoint, "state": state} | fields
+
+
 def status_table() -> Table:
-    numbers = ("incarnation", "epoch", "ballot_highest", "fsync_p99_ms", "round_trip_ms", "leases_held", "sessions")
-    node = {"is_reachable": True, "name": NODE, "endpoint": f"{HOST}:7400", "member": UUID}
-    node |= {"is_disk_stalled": False, "version": "0.12.0"}
-    return status._table([node | dict.fromkeys(numbers, 12)])
+    return status._table([serving_node(NODE, "quorum-a.example.com:7400")])
 
 
 def member_table() -> Table:
@@ -92,3 +98,39 @@ def test_long_names_are_truncated_in_the_middle_so_state_and_term_fit(draw: Draw
 def test_name_column_is_repeated_when_a_wide_table_is_split(draw: Draw) -> None:
     lines = draw(status_table(), 80)
     assert [line.split()[0] if line else "" for line in lines][:5] == ["NODE", NODE, "", "NODE", NODE]
+
+
+@pytest.mark.parametrize(
+    ("name", "endpoint", "has_endpoints"),
+    [
+        ("node-{0}", "192.168.100.10{0}:7400", True),
+        ("leaderlease-node-{0}", "leaderlease-node-{0}", False),
+        ("leaderlease-node-{0}", "leaderlease-node-{0}.leaderlease-node.leaderlease-system.svc:7400", False),
+    ],
+    ids=["hosts", "plugin", "in a pod"],
+)
+def test_status_fits_100_columns_in_every_state_also_in_a_pipe(
+    capsys: pytest.CaptureFixture[str], name: str, endpoint: str, has_endpoints: bool
+) -> None:
+    places = [(name.format(number), endpoint.format(number)) for number in range(8)]
+    nodes = {
+        "reachable": serving_node(*places[0]),
+        "disk stalled": serving_node(*places[1], is_disk_stalled=True),
+        "not serving": other_node(*places[2], "voting"),
+        "learning": other_node(*places[3], "learning"),
+        "unreachable": other_node(*places[4], seen_by=[]),
+        f"seen by {places[0][0]}": other_node(places[5][0], "", seen_by=[places[0][0]]),
+        "seen by 2 nodes": other_node(*places[6], seen_by=[places[0][0], places[1][0]]),
+    }
+    show_table(status._table(list(nodes.values())))
+    lines = capsys.readouterr().out.splitlines()
+    assert max(map(len, lines)) <= 100
+    heading, *rows = (re.split(r"  +", line) for line in lines)
+    assert [row[heading.index("STATE")] for row in rows] == list(nodes)
+    assert ("ENDPOINT" in heading) == has_endpoints
+
+
+@pytest.mark.parametrize("other", [serving_node("node-0", "node-0.west:7400"), other_node("", "node-1.east:7400")])
+def test_status_keeps_the_endpoints_if_the_names_do_not_tell_the_nodes_apart(other: dict[str, object]) -> None:
+    table = status._table([serving_node("node-0", "node-0.east:7400"), other])
+    assert [row[1] for row in table.rows] == ["node-0.east:7400", other["endpoint"]]

@@ -26,6 +26,7 @@ from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.members.compaction import check_raise
+from leaderlease.node.engine.members.copying import share_of_data
 from leaderlease.node.engine.members.epochs import Membership
 from leaderlease.parsing.values import refuse
 from leaderlease.paxos.majority import majority
@@ -367,8 +368,8 @@ class MemberChanges:
             state = self.learners[member.uuid].state if member.uuid in self.learners else None
             if state is not None and not state.is_close and member not in target.before:
                 raise LeaseRefused(
-                    f"{member.name} has copied {state.copied} of {state.registers} registers; the membership change "
-                    "would be delayed until this learner catches up"
+                    f"{member.name} has copied {share_of_data(state.copied, state.registers)}, and has not caught up; "
+                    "the membership change would wait for this learner"
                 )
 
     def _check_connected(self, target: Configuration) -> None:

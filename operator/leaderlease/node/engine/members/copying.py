@@ -40,6 +40,13 @@ COMPARED_PER_TURN: Final = 2_048
 """Number of local registers compared with a copy per event loop iteration."""
 
 
+def share_of_data(copied: int, registers: int) -> str:
+    """Return how much a learner has copied, in words for a message."""
+    if not registers:
+        return "no data yet"
+    return "all data" if copied >= registers else f"{100 * copied // registers} % of the data"
+
+
 class NodeState(Protocol):
     """What copying must know about this node's place in the quorum. See ``Membership``."""
 

@@ -4,7 +4,7 @@ import pytest
 
 from leaderlease.errors import ConfigError, LeaseRefused, QuorumUnavailable
 from leaderlease.node.engine.core.background import REST_MIN_MS
-from leaderlease.node.engine.members.copying import MEMBER_REST_FACTOR
+from leaderlease.node.engine.members.copying import MEMBER_REST_FACTOR, share_of_data
 from leaderlease.paxos.membership import Member
 from leaderlease.paxos.messages import Accepted, CopyPage, FollowRequest, Renewed
 from leaderlease.wire.session import Granted, KeptAlive, Lost
@@ -191,6 +191,13 @@ def test_request_received_between_epochs_is_answered_as_soon_as_new_epoch_starts
     assert bob.got(Granted)
 
 
+@pytest.mark.parametrize(
+    ("copied", "registers", "words"), [(0, 0, "no data yet"), (999, 1_000, "99 % of the data"), (3, 3, "all data")]
+)
+def test_progress_of_a_learner_is_told_as_a_share_of_the_data(copied: int, registers: int, words: str) -> None:
+    assert share_of_data(copied, registers) == words
+
+
 def test_lagging_or_crashed_learner_does_not_become_member() -> None:
     """A dry run reports the lag, whereas a real change waits for the learner.
 
@@ -200,7 +207,7 @@ def test_lagging_or_crashed_learner_does_not_become_member() -> None:
     cluster.loses = of_kind(CopyPage, target="4")
     cluster.add_learner(4)
     assert cluster.change(1, add="4").step == "copying"
-    with raises(LeaseRefused, "4 has copied 0 of"):
+    with raises(LeaseRefused, "4 has copied no data yet"):
         cluster[2].changes.answer(MembersRequest(1, ("4",), is_dry_run=True))
     cluster.crash(4)
     cluster.run(1_000)
