@@ -26,8 +26,8 @@ from e2e.harness.work import COMMAND, WITH_LOCK, Job, Work
 
 RESULTS = kube.ROOT / "build" / "failover.json"
 
-# The words of docs/failures.md as numbers. "Within" is exact. "About" allows what rounds to that number of seconds.
-# "As soon as the lease has expired" allows a tenth of a second for the election.
+# The words of docs/failures.md and of the table for a shutdown in docs/sidecar.md, as numbers. "Within" is exact.
+# "About" allows what rounds to that number of seconds. "When the lease has expired" allows 0.1 s for the election.
 AT_EXPIRY_S = 3.1
 ABOUT_3_S = 3.5
 ABOUT_6_S = 6.5

@@ -345,7 +345,7 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         return Cause(causes.HELD, f"{message}, but its pod is not ready", "Check that its application works", describe)
     if lease.is_permanent:
         # The command is not printed: run without a check, it could give the lock a second holder.
-        advice = 'If the holder has stopped for good, revoke the lock: see "Free a lease" in `leaderlease help cli`'
+        advice = "If the holder has stopped for good, revoke the lock: see `leaderlease help permanent-locks`"
         gone = ", but its pod is gone or being deleted" if is_gone else ""
         return Cause(
             causes.HELD, f"{message}{gone}. This permanent lock does not expire, even if its holder dies", advice

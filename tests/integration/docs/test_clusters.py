@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from integration.docs.test_hosts import ALL, PAGE, Hosts, hosts
+from integration.docs.test_hosts import ALL, CERTIFICATES, PAGE, Hosts, hosts
 from support.documented import printed
 from support.durations import LONG_LEASE, SHORT_LEASE
 from support.manual import DOCS, ROOT, block
@@ -33,7 +33,7 @@ StartPod = Callable[[str, dict[str, str]], Sidecar]
 
 
 def start_quorum(hosts: Hosts, settings: str) -> None:
-    hosts.run(block(PAGE, "sh", "openssl"))
+    hosts.run(CERTIFICATES)
     hosts.start(settings, *ALL)
     hosts.wait_for("3 of 3 nodes work together")
     hosts.run(f"{printed(PAGE, 'leaderlease declare')} --duration {LONG_LEASE}")

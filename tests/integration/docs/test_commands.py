@@ -103,6 +103,20 @@ def test_documented_run_example_passes_arguments_to_command(quorum: LocalQuorum,
     assert "--port 8080" in output(printed("run.md", "./billing"), tmp_path)
 
 
+def test_permanent_lock_of_a_killed_wrapper_stays_held_until_the_documented_revocation(
+    quorum: LocalQuorum, tmp_path: Path
+) -> None:
+    page, migrate = "permanent-locks.md", tmp_path / "migrate"
+    migrate.write_text("#!/bin/sh\ntest $LEASE_TERM != 1 || exec kill -KILL $WRAPPER\necho until $LEASE_DEADLINE\n")
+    migrate.chmod(0o755)
+    run = printed(page, "./migrate")
+    output(printed(page, "declare"))
+    output(f"sh -c 'export WRAPPER=$$; exec {run}' || test $? = 137", tmp_path)
+    assert output(printed(page, "leaderlease get"))[-1].split()[1] == "held"
+    output(printed(page, "--revoke"))
+    assert "until never" in output(run, tmp_path)
+
+
 @pytest.mark.slow
 def test_sidecar_response_has_documented_fields(quorum: LocalQuorum, tmp_path: Path) -> None:
     """The test runs the documented command with only the port changed."""

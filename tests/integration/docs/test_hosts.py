@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from support.documented import printed, shown, type_in
-from support.manual import ROOT, block, transcript
+from support.manual import DOCS, ROOT, block, blocks, transcript
 from support.prerequisites import require
 from support.program import Program, free_ports
 from support.prometheus import Prometheus
@@ -20,6 +20,7 @@ from support.waiting import until
 PAGE = "hosts.md"
 ALL = (0, 1, 2)
 BOOTSTRAP = "bootstrap = true\n"
+CERTIFICATES = "".join(blocks(PAGE, "sh", "openssl"))
 BUSY_MACHINE = {"FsyncSlow", "DiskStalled", "PeerRoundTripSlow"}
 """Alerts that are right if the machine of the test is slow."""
 
@@ -119,7 +120,7 @@ def test_documented_prometheus_names_each_fault_of_the_nodes_and_misses_no_opera
         prometheus.until(f"the alerts are {alerts}", lambda: raised() == set(alerts))
 
     settings = block(PAGE, "toml", "[peers]")
-    hosts.run(block(PAGE, "sh", "openssl").replace("-days 365 ", "-days 1 "))
+    hosts.run(CERTIFICATES.replace("-days 365 ", "-days 1 "))
     hosts.start(settings, *ALL)
     prometheus.until("all nodes work", lambda: prometheus.query("count(leaderlease_can_lose == 1) == 3"))
     expect("CertificateExpiresSoon")
@@ -139,7 +140,7 @@ def test_documented_quorum_recovers_from_one_and_then_two_lost_disks(hosts: Host
     healthy = "3 of 3 nodes work together"
     first = block(PAGE, "toml", "[peers]")
     usual = first.replace(BOOTSTRAP, "")
-    hosts.run(block(PAGE, "sh", "openssl"))
+    hosts.run(CERTIFICATES)
     hosts.start(first, *ALL)
     hosts.wait_for(healthy)
     hosts.run(printed(PAGE, "leaderlease declare"))
@@ -158,12 +159,31 @@ def test_documented_quorum_recovers_from_one_and_then_two_lost_disks(hosts: Host
     hosts.start(block(PAGE, "toml", "era = 1") + usual, *ALL)
     hosts.wait_for(healthy)
     hosts.run(printed("cli.md", "declarations --apply"))
-    hosts.run(printed("disks.md", "confirm-locks"))
+    hosts.run(printed("permanent-locks.md", "confirm-locks"))
 
     for number in ALL:
         hosts.start(usual, number)
         hosts.wait_for(healthy)
     assert f"LEASE_TERM={2**40 + 1}" in hosts.run("leaderlease run --lease shop/billing -- env | grep LEASE_TERM")
+
+
+@pytest.mark.parametrize("language", ["crontab", pytest.param("ini", marks=pytest.mark.slow)])
+def test_recipes_of_run_work_against_this_quorum_with_only_their_own_variables(hosts: Hosts, language: str) -> None:
+    """Neither cron nor systemd passes on the variables or the ``PATH`` of a shell."""
+    hosts.run(CERTIFICATES)
+    hosts.start(block(PAGE, "toml", "[peers]"), *ALL)
+    hosts.wait_for("3 of 3 nodes work together")
+    (hosts.folder / "bin").mkdir()
+    hosts.run(printed(PAGE, "ln -s").replace("/usr/local/bin", "bin"))
+    for command in re.findall(r"`(leaderlease declare .*?)`", (DOCS / "run.md").read_text()):
+        hosts.run(command)
+
+    recipe = block("run.md", language)
+    variables = re.findall(r"^(?:Environment=)?([A-Z_]+=.*)", recipe, re.MULTILINE)
+    default_path = {"crontab": "/usr/bin:/bin", "ini": "/usr/local/bin:/usr/bin"}[language]
+    (wrapper,) = re.findall(r"leaderlease run .* -- ", recipe)
+    line = f"env -i PATH={default_path} {' '.join(variables)} {wrapper} printenv LEASE_TERM"
+    assert "1" in hosts.run(line.replace("/usr/local/bin", f"{hosts.folder}/bin")).splitlines()
 
 
 @pytest.mark.slow
@@ -172,7 +192,7 @@ def test_documented_drill_shows_what_the_page_says_and_a_bug_report_has_no_nonce
     drill, healthy = "production.md", "3 of 3 nodes work together"
     declare, alice_command, bob_command, get = block(drill, "sh", "leaderlease run").splitlines()
     first = block(PAGE, "toml", "[peers]")
-    hosts.run(block(PAGE, "sh", "openssl"))
+    hosts.run(CERTIFICATES)
     hosts.start(first, *ALL)
     hosts.wait_for(healthy)
     hosts.run(declare)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from integration.docs.test_hosts import CERTIFICATES
 from support.alerts import nodes
 from support.dashboard import CHART_FILES
 from support.documented import type_in
@@ -15,6 +16,7 @@ from support.manual import block
 from support.prerequisites import require
 
 PAGE = "hosts.md"
+SIGN = block(PAGE, "sh", "$sign")
 LEASE = {"namespace": "shop", "lease": "billing"}
 
 
@@ -25,14 +27,15 @@ def contents(folder: Path) -> dict[str, bytes]:
 @pytest.fixture
 def installed(tmp_path: Path) -> dict[str, bytes]:
     require(shutil.which("openssl"), "no openssl")
-    type_in(block(PAGE, "sh", "openssl"), tmp_path)
+    type_in(CERTIFICATES, tmp_path)
     return contents(tmp_path)
 
 
+@pytest.mark.parametrize("commands", [SIGN, CERTIFICATES], ids=["signing", "all"])
 def test_second_run_renews_the_certificates_and_keeps_the_ca_and_all_keys(
-    installed: dict[str, bytes], tmp_path: Path
+    installed: dict[str, bytes], tmp_path: Path, commands: str
 ) -> None:
-    type_in(block(PAGE, "sh", "openssl"), tmp_path)
+    type_in(commands, tmp_path)
     assert {name for name, _ in contents(tmp_path).items() - installed.items()} == {"server.crt", "client.crt"}
     type_in("openssl verify -x509_strict -CAfile ca.crt server.crt client.crt", tmp_path)
     assert not any(key.stat().st_mode & 0o077 for key in tmp_path.glob("*.key"))
@@ -43,8 +46,14 @@ def test_run_with_half_of_the_ca_changes_nothing(installed: dict[str, bytes], tm
     """A terminal continues after a command that fails."""
     (tmp_path / missing).unlink()
     del installed[missing]
-    assert subprocess.run(["sh", "-c", block(PAGE, "sh", "openssl")], cwd=tmp_path, check=False).returncode
+    assert subprocess.run(["sh", "-c", CERTIFICATES], cwd=tmp_path, check=False).returncode
     assert contents(tmp_path) == installed
+
+
+def test_renewal_in_the_wrong_folder_creates_no_second_ca(tmp_path: Path) -> None:
+    require(shutil.which("openssl"), "no openssl")
+    assert subprocess.run(["sh", "-c", SIGN], cwd=tmp_path, check=False).returncode
+    assert contents(tmp_path) == {}
 
 
 SITUATIONS = {

@@ -101,6 +101,13 @@ def test_runbooks_and_their_index_match_the_alerts() -> None:
     assert sorted(set(re.findall(r"\]\((\w+)\.md\)", index))) == NAMES
 
 
+def test_manual_lists_every_alert_that_can_page() -> None:
+    table = (RUNBOOKS.parent / "monitoring.md").read_text().partition("### What pages")[2].partition("```")[0]
+    paging = "".join(row.split("|")[2] for row in table.splitlines() if row.startswith("|"))
+    critical = {rule["alert"] for rule in ALERTS if rule["labels"]["severity"] == "critical"}
+    assert {f"LeaderLease{name}" for name in re.findall(r"\[(\w+)\]\(runbooks/", paging)} == critical
+
+
 def test_renaming_the_label_cluster_changes_no_annotation() -> None:
     """The manual replaces this word in the whole file."""
     assert not [text for rule in ALERTS for text in rule["annotations"].values() if re.search(r"\bcluster\b", text)]

@@ -143,7 +143,7 @@ def test_documented_recovery_works_after_losing_two_of_three_disks(site: Quorum,
     with blocking.connect(nodes[1].endpoint) as client, pytest.raises(LeaseRefused, match="mallory"):
         client.try_acquire(LEASE, "mallory")
 
-    confirm = block("disks.md", "sh", "confirm-locks").strip()
+    confirm = block("permanent-locks.md", "sh", "confirm-locks").strip()
     assert f"`{confirm}`" in succeed("leaderlease status", nodes).out
     succeed(confirm, nodes)
     until("status no longer warns of locks", lambda: confirm not in succeed("leaderlease status", nodes).out)

@@ -32,6 +32,11 @@ def test_relative_links_are_rewritten_as_help_commands(cli) -> None:
     assert "(`leaderlease help disks`)" in cli("help", "MemberDown").out
 
 
+def test_help_hides_the_anchors_of_sections_that_have_moved(cli) -> None:
+    assert '<span id="' in manual.pages()["sidecar"].read_text()
+    assert "<span" not in cli("help", "sidecar").out
+
+
 def test_link_whose_text_is_a_topic_is_an_alert_only_if_it_leads_to_one(tmp_path: Path) -> None:
     page, docs = tmp_path / "page.md", manual.pages()["cli"].parent
     page.write_text(f"[sidecar]({docs}/sidecar.md), [runbooks]({docs}/runbooks/README.md)\n")

@@ -41,10 +41,11 @@ def fences(page: Path) -> Iterator[tuple[str, str]]:
 
 
 def slugs(page: Path) -> set[str]:
-    """Return the anchors that GitHub generates from a page's headings."""
+    """Return the anchors that GitHub generates from a page's headings, and those left by sections that have moved."""
     text = FENCE.sub("", page.read_text())
     plain = (re.sub(r"[`*]|\[([^]]*)\]\([^)]*\)", r"\1", heading).lower() for heading in HEADING.findall(text))
-    return {re.sub(r"[^\w\- ]", "", heading).strip().replace(" ", "-") for heading in plain}
+    headings = {re.sub(r"[^\w\- ]", "", heading).strip().replace(" ", "-") for heading in plain}
+    return headings | set(re.findall(r'<span id="([^"]+)"></span>', text))
 
 
 def commands(page: Path, pattern: re.Pattern[str] = COMMAND) -> Iterator[str]:

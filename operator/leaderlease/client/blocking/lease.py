@@ -119,7 +119,7 @@ class Lease(OfBlockingClient):
     def lock_delay(self) -> float | None:
         """The additional time in seconds that the next holder must wait if this lease expires.
 
-        The value is None if the node runs an older version that does not report the delay.
+        The value is None if the node does not report the delay.
         """
         return self._inner.lock_delay
 

@@ -130,7 +130,7 @@ class NodeStatus(SessionMessage, frozen=True, tag="ST"):
     peers: tuple[tuple[str, str, bool, float], ...]
     """Each peer's name, member UUID, reachability and round-trip time in milliseconds (-1 if unknown)."""
     unready: int | None = None
-    """Number of pods reported as not ready. Earlier versions, which do not accept such reports, send None."""
+    """Number of pods reported as not ready. None if the node does not accept such reports."""
     learners: int | None = None
     """The number of nodes waiting to become members. None if the node's version does not support membership changes."""
     era: int = 0

@@ -1,0 +1,16 @@
+"""People have saved links to the manual, and the alerts and messages of running releases name its pages."""
+
+import subprocess
+from pathlib import Path
+
+from support.releases import RELEASES, ROOT, extract
+from unit.docs.test_pages import slugs
+
+
+def test_every_page_and_anchor_of_the_latest_release_still_exists(tmp_path: Path) -> None:
+    """When a section moves, leave ``<span id="its-anchor"></span>`` beside a link to the new place."""
+    archive = subprocess.run(["git", "archive", RELEASES[-1].commit, "docs"], cwd=ROOT, capture_output=True, check=True)
+    extract(archive.stdout, tmp_path)
+    pages = [page.relative_to(tmp_path) for page in tmp_path.rglob("*.md")]
+    assert pages
+    assert [f"{page}#{gone}" for page in pages for gone in slugs(tmp_path / page) - slugs(ROOT / page)] == []
