@@ -23,6 +23,8 @@ plugins:
   - search:
       # Names stay whole, so that a search for a metric or an error finds it. Only an alert loses its prefix.
       separator: '[\s\-,:;!?=\[\](){}"`/]+|\.(?!\d)|&[lg]t;|(?<=LeaderLease)(?=[A-Z])'
+      # With the default of 1,000, one common word in a heading would outweigh the rare word of a question in any text.
+      fields: {title: {boost: 20}}
 
 theme:
   name: material

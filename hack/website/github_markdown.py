@@ -56,11 +56,19 @@ def _highlight(page: Element) -> None:
         block[0] = fromstring(f"<pre><code>{colored}</code></pre>")
 
 
+def _mark_figures(page: Element) -> None:
+    """Mark the cells that have only a measurement with its range, such as ``2.8 s (2.7-3.0)``, for site.css."""
+    for cell in page.iter("td"):
+        if re.fullmatch(r"\d[\d.,]* ?\w* \([\d.,]+\N{EN DASH}[\d.,]+\)", cell.text or ""):
+            cell.set("class", "figure")
+
+
 class _Parser(BlockParser):
     def parseDocument(self, lines: Iterable[str]) -> ElementTree:
         page = parse("\n".join(lines))
         _add_anchors(page)
         _highlight(page)
+        _mark_figures(page)
         for element in page.iter():  # Python-Markdown would write the text "&lt;" as it is, which shows "<".
             element.text = element.text and element.text.replace("&", "&amp;")
             element.tail = element.tail and element.tail.replace("&", "&amp;")

@@ -25,8 +25,18 @@ INDEX_HEADING: Final = "Documentation"
 RUNBOOKS: Final = "docs/runbooks/README.md"
 DOWNLOADS: Final = (".ipynb", ".svg")
 """The text files that are copied, like binary files. A browser would download most others, so they get a page."""
-SEARCH_WEIGHTS: Final = {"docs/runbooks/": 0.3, "docs/protocol.md": 0.3, "CHANGELOG.md": 0.1, "tests/": 0.1}
-"""The pages that the search ranks lower. Without this, a search for "lost disk" finds the alert DiskStalled first."""
+SEARCH_WEIGHTS: Final = {
+    "docs/faq.md": 2,
+    **dict.fromkeys(("docs/chart.md", "docs/metrics.md", "docs/sdk-reference.md"), 0.5),
+    **dict.fromkeys(("docs/runbooks/", "docs/protocol.md"), 0.3),
+    "docs/": 1,
+    HOME: 1,
+    "": 0.1,
+}
+"""The weight of a page in the search, by the first prefix of its path.
+
+Long references match almost any words, and with equal weights "lost disk" finds the alert DiskStalled first.
+"""
 
 
 class _Listing(File):
@@ -120,5 +130,5 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 def on_page_markdown(markdown: str, page: Page, **_: object) -> None:
     """Set what other sites write at the top of a page, where GitHub and ``leaderlease help`` would show it."""
     name = page.file.src_uri
-    weight = next((weight for start, weight in SEARCH_WEIGHTS.items() if name.startswith(start)), 1)
+    weight = next(weight for start, weight in SEARCH_WEIGHTS.items() if name.startswith(start))
     page.meta["search"] = {"exclude": isinstance(page.file, _Listing), "boost": weight}

@@ -9,7 +9,7 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
 
 from support.browser import NARROW, WIDE, assert_fits, chromium, record_problems
 from support.prerequisites import require
@@ -26,7 +26,26 @@ FIRST_RESULTS = {
     "semaphore": "locks/",
     "service discovery": "concepts/",
     "multi-cluster": "hosts/",
+    "sidecar": "sidecar/",
+    "permanent lock": "permanent-locks/",
 }
+ANSWERS = {
+    "split brain": "split brain",
+    "How do I add a node?": "add a node",
+    "forcing a leader change": "force a leader change",
+    "TTL": "lease timeout",
+    "golang client": "client library",
+    "slow failover": "failover slow",
+    "node CrashLoopBackOff": "of a quorum node",
+    "my job ran twice": "job run twice",
+}
+"""Questions as people type them, and words from the heading in faq.md that must be the first result."""
+WRAPPED = """() => [...document.querySelectorAll("td code, td.figure")].filter((element) => {
+  const range = new Range();
+  range.selectNodeContents(element);
+  return /^(\\w+|\\d.*\\))$/.test(element.textContent) && range.getClientRects().length > 1;
+}).map((element) => element.textContent)"""
+"""Finds the names and figures in tables that take more than one line."""
 
 
 def build(root: Path, site: Path) -> subprocess.CompletedProcess[str]:
@@ -93,17 +112,30 @@ def test_broken_page_fails_the_build(tmp_path: Path, files: dict[str, str], mess
     assert message in done.stderr
 
 
+def search(page: Page, address: str, query: str) -> None:
+    page.goto(address)
+    expect(page.locator(".md-search-result__meta")).to_have_text("Type to start searching")
+    page.get_by_role("textbox", name="Search").fill(query)
+    page.keyboard.press("End")
+
+
 def test_search_finds_the_right_page_first_and_nothing_is_loaded_from_elsewhere(address: str) -> None:
     with chromium() as browser, browser.new_context(viewport=WIDE) as context:
         problems = record_problems(context)
         page = context.new_page()
+        results = page.locator(".md-search-result__link")
         for query, path in FIRST_RESULTS.items():
-            page.goto(address)
-            expect(page.locator(".md-search-result__meta")).to_have_text("Type to start searching")
-            page.get_by_role("textbox", name="Search").fill(query)
-            page.keyboard.press("End")
-            expect(page.locator(".md-search-result__link").first).to_have_attribute("href", address + path)
+            search(page, address, query)
+            expect(results.first).to_have_attribute("href", address + path)
+        for query, heading in ANSWERS.items():
+            search(page, address, query)
+            expect(results.first).to_have_attribute("href", f"{address}faq/")
+            expect(results.nth(1).locator("h2")).to_contain_text(heading)
+            expect(page.get_by_role("textbox", name="Search")).to_have_value(query)
         page.set_viewport_size(NARROW)
-        page.goto(f"{address}chart/")
-        assert_fits(page)
+        for path in ("chart/", "why/", "performance/"):
+            page.goto(address + path)
+            assert_fits(page)
+            assert page.evaluate(WRAPPED) == []
+        assert page.locator("td.figure").count() > 0
     assert problems == []
