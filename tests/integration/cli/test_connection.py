@@ -102,7 +102,7 @@ def test_status_does_not_call_a_member_unreachable_if_only_its_endpoint_is_wrong
 def test_status_says_why_a_member_that_it_has_not_asked_is_unreachable(cli: Cli, tmp_path: Path) -> None:
     with LocalQuorum(tmp_path, 3) as quorum:
         quorum.kill(quorum.nodes[2])
-        note = "node-2: it is not in the endpoints, and no node that has answered reaches it"
+        note = "node-2: no node that has answered reaches it"
         until("the note appears", lambda: note in cli("status", "--endpoints", quorum.endpoints[0]).out.splitlines())
 
 

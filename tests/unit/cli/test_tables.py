@@ -120,6 +120,7 @@ def test_status_fits_100_columns_in_every_state_also_in_a_pipe(
         "learning": other_node(*places[3], "learning"),
         "unreachable": other_node(*places[4], seen_by=[]),
         f"seen by {places[0][0]}": other_node(places[5][0], "", seen_by=[places[0][0]]),
+        "waiting": other_node("", places[7][1], "waiting"),
         "seen by 2 nodes": other_node(*places[6], seen_by=[places[0][0], places[1][0]]),
     }
     show_table(status._table(list(nodes.values())))
@@ -128,9 +129,22 @@ def test_status_fits_100_columns_in_every_state_also_in_a_pipe(
     heading, *rows = (re.split(r"  +", line) for line in lines)
     assert [row[heading.index("STATE")] for row in rows] == list(nodes)
     assert ("ENDPOINT" in heading) == has_endpoints
+    assert rows[-2][0] == ("-" if has_endpoints else places[7][0])
 
 
-@pytest.mark.parametrize("other", [serving_node("node-0", "node-0.west:7400"), other_node("", "node-1.east:7400")])
+def test_status_shows_whole_addresses_in_a_terminal_of_80_columns(draw: Draw) -> None:
+    nodes = [serving_node("node-0", "192.168.100.100:7400"), other_node("node-1", "192.168.100.101:7400")]
+    assert [line.split()[1] for line in draw(status._table(nodes), 80)[1:3]] == [node["endpoint"] for node in nodes]
+
+
+def test_status_tells_a_lost_member_from_the_learner_that_has_its_name() -> None:
+    nodes = [other_node(NODE, f"{HOST}:7400", "learning", reason=""), other_node(NODE, "", reason="", seen_by=[])]
+    assert [row[:2] for row in status._table(nodes).rows] == [(NODE, "learning"), (NODE, "unreachable")]
+    (note,) = status._notes(nodes, "")
+    assert note == f"{NODE}: no node that has answered reaches the member that had this name with another disk"
+
+
+@pytest.mark.parametrize("other", [serving_node("node-0", "node-0.west:7400"), other_node("", "10.0.0.11:7400")])
 def test_status_keeps_the_endpoints_if_the_names_do_not_tell_the_nodes_apart(other: dict[str, object]) -> None:
     table = status._table([serving_node("node-0", "node-0.east:7400"), other])
     assert [row[1] for row in table.rows] == ["node-0.east:7400", other["endpoint"]]
