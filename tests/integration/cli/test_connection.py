@@ -1,7 +1,10 @@
 """The ``status`` command, and the error messages for failed connections."""
 
 import json
+import shlex
 import socket
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -135,6 +138,14 @@ def test_status_and_other_commands_exit_75_without_a_majority(cli: Cli, tmp_path
         names(ran.out.splitlines()[-1], "1 of 2 nodes", "2 are needed")
         for command in (["get", "a/b"], ["verify", "a/b", "1"], ["declare", "a/b"]):
             refused(cli(*command, "--endpoints", endpoints), 75, ("1 of 2 nodes", "2 are needed"))
+
+
+def test_status_tells_a_terminal_only_once_that_there_is_no_majority(tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path, 2) as quorum:
+        quorum.kill(quorum.nodes[1])
+        command = shlex.join([sys.executable, "-m", "leaderlease", "status", "--endpoints", ",".join(quorum.endpoints)])
+        done = subprocess.run(["script", "-qec", command, "/dev/null"], input="", capture_output=True, text=True)
+    assert (done.returncode, done.stdout.count("2 are needed")) == (75, 1)
 
 
 # --- unreachable endpoints ---

@@ -112,6 +112,11 @@ def test_any_nodes_are_enough_to_see_a_broken_link(size: int, cut: str) -> None:
     assert status_says(statuses(cluster))["warnings"] == [link_warning(("1", "2"))]
 
 
+def test_new_member_whose_last_report_lacks_itself_has_no_broken_link() -> None:
+    """It has sent that report as a learner, just before ``quorum replace`` made it a member."""
+    assert judge(3, {"1": set(), "2": set(), "3": {"3"}}, set()).broken_links == ()
+
+
 def test_every_node_knows_of_a_stalled_disk_until_it_answers_again() -> None:
     cluster = troubled(stalled="1")
     assert [status_says([one])["can_lose"] for one in statuses(cluster)] == [0, 0, 0]
