@@ -75,9 +75,10 @@ def describe_nodes(probes: Sequence[Probe]) -> list[Node]:
     nodes = [_describe(probe) for probe in probes]
     statuses = [status for probe in probes if (status := probe.status) is not None]
     epoch = max((status.epoch for status in statuses), default=0)
-    peers = [(status.name, *peer) for status in statuses if status.epoch == epoch for peer in status.peers]
+    peers = [peer for status in statuses if status.epoch == epoch for peer in status.peers]
     listed = {node.member for node in nodes}
-    missing = {member: name for _, name, member, _, _ in peers if member not in listed}
+    missing = {member: name for name, member, _, _ in peers if member not in listed}
+    reached = {member for _, member, is_reachable, _ in peers if is_reachable}
     unnamed = [node for node in nodes if not node.name]
     standings = [probe.standing for probe in probes]
     for member, name in missing.items():
@@ -87,10 +88,9 @@ def describe_nodes(probes: Sequence[Probe]) -> list[Node]:
         else:
             nodes.append(Node(name, member, "", node_states.UNREACHABLE, "the other members do not reach it"))
     for node in nodes:
-        seen_by = {asker for asker, _, member, is_reachable, _ in peers if is_reachable and member == node.member}
-        if node.state == node_states.UNREACHABLE and seen_by:
+        if node.state == node_states.UNREACHABLE and node.member in reached:
             why = f", but this page does not: {node.reason}" if node.endpoint else "; no endpoint of this page does"
-            node.state, node.reason = node_states.silent(seen_by), f"other members reach it{why}"
+            node.state, node.reason = node_states.SEEN_BY_PEERS, f"other members reach it{why}"
     return sorted(nodes, key=lambda node: (not node.name, len(node.name), node.name))
 
 

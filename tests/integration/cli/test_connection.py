@@ -91,13 +91,13 @@ def test_status_shows_why_an_endpoint_is_unreachable(cli: Cli, quorum: LocalQuor
     assert ran.code == 0
     assert "unreachable" in ran.out
     assert f"{NOBODY}: {said.REFUSED}" in ran.out
-    assert ran.out.count("seen by node-0") == 2
+    assert ran.out.count("seen by peers") == 2
 
 
 def test_status_does_not_call_a_member_unreachable_if_only_its_endpoint_is_wrong(cli: Cli, quorum: LocalQuorum) -> None:
     ran = cli("status", "--endpoints", ",".join((*quorum.endpoints[:2], NOBODY)))
     *_, row, note, words = ran.out.splitlines()
-    names(row, "node-2", NOBODY, "seen by 2 nodes")
+    names(row, "node-2", NOBODY, "seen by peers")
     names(note, NOBODY, said.REFUSED, "other members reach node-2")
     names(words, "3 of 3 nodes")
 

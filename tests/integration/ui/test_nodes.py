@@ -37,7 +37,7 @@ def states(tab: Tab) -> dict[str, str]:
 def test_member_at_a_wrong_endpoint_is_not_shown_as_unreachable(quorum: LocalQuorum, tmp_path: Path) -> None:
     with Ui(tmp_path, [*quorum.endpoints[:2], f"127.0.0.1:{free_ports(1)[0]}"]) as ui:
         tab = Tab(ui)
-        expected = {"node-0": "reachable", "node-1": "reachable", "node-2": "seen by 2 nodes"}
+        expected = {"node-0": "reachable", "node-1": "reachable", "node-2": "seen by peers"}
         tab.until("live", lambda: states(tab) == expected)
         assert "other members reach it" in tab.state["nodes"][2]["reason"]
 
@@ -93,7 +93,7 @@ def test_members_that_the_page_cannot_ask_are_listed(quorum: LocalQuorum, tmp_pa
     with Ui(tmp_path, quorum.endpoints[:1], "--token-file", tmp_path / "token") as ui:
         tab = Tab(ui)
         tab.until("live", lambda: tab.state["health"]["can_lose"] == 1)
-        assert states(tab) == {"node-0": "reachable", "node-1": "seen by node-0", "node-2": "seen by node-0"}
+        assert states(tab) == {"node-0": "reachable", "node-1": "seen by peers", "node-2": "seen by peers"}
         first, *others = tab.state["nodes"]
         assert first["figures"]["peers"].keys() == {node["member"] for node in others}
         assert [(node["endpoint"], node["figures"]) for node in others] == [("", None)] * 2

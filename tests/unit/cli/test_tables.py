@@ -104,24 +104,24 @@ def test_name_column_is_repeated_when_a_wide_table_is_split(draw: Draw) -> None:
     ("name", "endpoint", "has_endpoints"),
     [
         ("node-{0}", "192.168.100.10{0}:7400", True),
+        ("leaderlease-node-{0}", "localhost:740{0}", True),
         ("leaderlease-node-{0}", "leaderlease-node-{0}", False),
         ("leaderlease-node-{0}", "leaderlease-node-{0}.leaderlease-node.leaderlease-system.svc:7400", False),
     ],
-    ids=["hosts", "plugin", "in a pod"],
+    ids=["hosts", "localhost", "plugin", "in a pod"],
 )
 def test_status_fits_100_columns_in_every_state_also_in_a_pipe(
     capsys: pytest.CaptureFixture[str], name: str, endpoint: str, has_endpoints: bool
 ) -> None:
-    places = [(name.format(number), endpoint.format(number)) for number in range(8)]
+    places = [(name.format(number), endpoint.format(number)) for number in range(7)]
     nodes = {
         "reachable": serving_node(*places[0]),
         "disk stalled": serving_node(*places[1], is_disk_stalled=True),
         "not serving": other_node(*places[2], "voting"),
         "learning": other_node(*places[3], "learning"),
         "unreachable": other_node(*places[4], seen_by=[]),
-        f"seen by {places[0][0]}": other_node(places[5][0], "", seen_by=[places[0][0]]),
-        "waiting": other_node("", places[7][1], "waiting"),
-        "seen by 2 nodes": other_node(*places[6], seen_by=[places[0][0], places[1][0]]),
+        "waiting": other_node("", places[5][1], "waiting"),
+        "seen by peers": other_node(places[6][0], "", seen_by=[places[0][0], places[1][0]]),
     }
     show_table(status._table(list(nodes.values())))
     lines = capsys.readouterr().out.splitlines()
@@ -129,7 +129,7 @@ def test_status_fits_100_columns_in_every_state_also_in_a_pipe(
     heading, *rows = (re.split(r"  +", line) for line in lines)
     assert [row[heading.index("STATE")] for row in rows] == list(nodes)
     assert ("ENDPOINT" in heading) == has_endpoints
-    assert rows[-2][0] == ("-" if has_endpoints else places[7][0])
+    assert rows[-2][0] == ("-" if has_endpoints else places[5][0])
 
 
 def test_status_shows_whole_addresses_in_a_terminal_of_80_columns(draw: Draw) -> None:
@@ -137,9 +137,10 @@ def test_status_shows_whole_addresses_in_a_terminal_of_80_columns(draw: Draw) ->
     assert [line.split()[1] for line in draw(status._table(nodes), 80)[1:3]] == [node["endpoint"] for node in nodes]
 
 
-def test_status_tells_a_lost_member_from_the_learner_that_has_its_name() -> None:
-    nodes = [other_node(NODE, f"{HOST}:7400", "learning", reason=""), other_node(NODE, "", reason="", seen_by=[])]
-    assert [row[:2] for row in status._table(nodes).rows] == [(NODE, "learning"), (NODE, "unreachable")]
+@pytest.mark.parametrize("told", [NODE, ""], ids=["certificate", "token"])
+def test_status_tells_a_lost_member_from_the_learner_that_has_its_name(told: str) -> None:
+    """A node that cannot check a token yet does not tell its name."""
+    nodes = [other_node(told, f"{HOST}:7400", "learning", reason=""), other_node(NODE, "", reason="", seen_by=[])]
     (note,) = status._notes(nodes, "")
     assert note == f"{NODE}: no node that has answered reaches the member that had this name with another disk"
 

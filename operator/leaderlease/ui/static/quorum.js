@@ -3,8 +3,7 @@
 import { badge, h, patch, sentence, table } from "./dom.js";
 import { NOTHING, count, latency, plural } from "./format.js";
 
-// By the first word of a state. Any other state is bad.
-const TONES = { reachable: "good", seen: "quiet", learning: "quiet", unknown: "quiet", waiting: "warn" };
+const TONES = { reachable: "good", "seen by peers": "quiet", learning: "quiet", unknown: "quiet", waiting: "warn" };
 const FIGURES = [
   ["Ballot", (figures) => figures.ballot],
   ["fsync p99", (figures) => latency(figures.fsync_p99_ms)],
@@ -59,7 +58,7 @@ function members(nodes, answering) {
   const rows = nodes.map(({ name, member, endpoint, state, reason, figures }) => [
     h(reason ? "tr.has-reason" : "tr", {},
       h("th", { scope: "row", title: member }, name || "unknown"),
-      h("td", {}, badge(TONES[state.split(" ")[0]] ?? "bad", state[0].toUpperCase() + state.slice(1))),
+      h("td", {}, badge(TONES[state] ?? "bad", state[0].toUpperCase() + state.slice(1))),
       h("td.mono", {}, endpoint || NOTHING),
       FIGURES.map(([, show]) => h("td.number", {}, figures ? show(figures) : NOTHING))),
     reason && h("tr", {}, h("td"), h("td.wraps.muted", { colspan: FIGURES.length + 2 }, sentence(reason))),
