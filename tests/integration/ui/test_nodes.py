@@ -238,7 +238,7 @@ def test_learner_is_shown_until_it_is_a_member(tmp_path: Path) -> None:
         tab = Tab(ui)
         tab.until("live", lambda: [(one["name"], one["percent"]) for one in tab.state["learners"]] == [("node-1", 100)])
         client.quorum.add("node-1")
-        tab.until("live", lambda: not tab.state["learners"] and states(tab).get("node-1") == "reachable")
+        tab.until("live", lambda: not tab.state["learners"] and states(tab).get("node-1") == "seen by peers")
         assert tab.state["nodes"][0]["figures"]["epoch"] == 2
 
 
