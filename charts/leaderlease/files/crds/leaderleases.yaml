@@ -402,7 +402,7 @@ spec:
                 history:
                   type: array
                   maxItems: 10
-                  description: Latest terms, newest first.
+                  description: Latest terms, newest first. A term that began and ended while the operator was down or reconnecting is left out, but counts in transitions.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [term]
                   items:
