@@ -34,10 +34,11 @@ def test_status_follows_a_recreated_quorum_and_keeps_the_highest_term(
             world.apply()
             until("declared", lambda: declared(world))
             with connect(nodes.endpoints) as client:
+                # An operator that is moving to another node does not list a term that begins and ends meanwhile.
                 for _ in range(TERMS):
-                    client.acquire(name, "billing-0").release()
-            until("all terms are told", lambda: len(world.status().get("history") or ()) == TERMS)
-            until("the end is told", lambda: not holder(world))
+                    with client.acquire(name, "billing-0"):
+                        until("the term is told", lambda: holder(world))
+                    until("the end is told", lambda: not holder(world))
             first = {entry["term"]: entry for entry in world.status()["history"]}
             told = len(world.reasons())
             if not is_watching:

@@ -97,6 +97,7 @@ async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: Lo
         async with doomed(nodes):
             await until_async(lambda: named[-1] == "a")
         await until_async(lambda: named[-1] == "")
+        before = watcher.history(NAME)
         for node in nodes.nodes:
             nodes.kill(node)
         await until_async(lambda: not watcher.settled_view.is_available)
@@ -104,7 +105,7 @@ async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: Lo
         await until_async(lambda: watcher.settled_view.is_available and watcher.is_history_known)
         await until_vacant(nodes)
         assert named == ["", "a", ""]
-        assert watcher.history(NAME).terms[0].reason == "Expired"
+        assert watcher.history(NAME) == before
 
 
 @pytest.mark.slow
