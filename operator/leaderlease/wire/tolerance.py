@@ -48,8 +48,7 @@ def judge(total: int, missed: Mapping[str, Set[str]], stalled: Set[str]) -> Tole
     down = frozenset.intersection(*reports)
     unusable = frozenset(names | stalled for names in reports if total - len(names) >= need)
     healthy = total - (max(map(len, unusable)) if unusable else min(map(len, reports)))
-    # The last report of a new member can be from its time as a learner, and then lacks that member itself.
-    links = {(min(one, other), max(one, other)) for one, names in missed.items() for other in names - down - {one}}
+    links = {(min(one, other), max(one, other)) for one, names in missed.items() for other in names - down}
     return Tolerance(
         total=total,
         healthy=healthy,

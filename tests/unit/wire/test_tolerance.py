@@ -16,6 +16,7 @@ from leaderlease.controller.kube.specs import QuorumSpec
 from leaderlease.controller.quorums.nodes import NodePod, NodeSet, failures_tolerated
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.quorums.rebalance import is_calm
+from leaderlease.node.engine.members.changes import WATCH_MS
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.tolerance import judge, link_warning, tolerance_of
 from support.nodes import Cluster
@@ -112,9 +113,18 @@ def test_any_nodes_are_enough_to_see_a_broken_link(size: int, cut: str) -> None:
     assert status_says(statuses(cluster))["warnings"] == [link_warning(("1", "2"))]
 
 
-def test_new_member_whose_last_report_lacks_itself_has_no_broken_link() -> None:
-    """It has sent that report as a learner, just before ``quorum replace`` made it a member."""
-    assert judge(3, {"1": set(), "2": set(), "3": {"3"}}, set()).broken_links == ()
+@pytest.mark.parametrize(("add", "remove", "can_lose"), [("4", "3", 1), ("4 5", "", 2)], ids=["replace", "grow"])
+def test_new_member_counts_although_its_last_report_is_from_its_time_as_a_learner(
+    add: str, remove: str, can_lose: int
+) -> None:
+    cluster = Cluster(3)
+    for learner in add.split():
+        cluster.add_learner(learner)
+    cluster.run(WATCH_MS)
+    ping(cluster)
+    cluster.change(1, add=add.replace(" ", ""), remove=remove, run_ms=200)
+    found = [cluster[name].sessions.tolerance() for name in ("1", "2", *add.split())]
+    assert {(one.total, one.can_lose, one.broken_links) for one in found} == {(2 * can_lose + 1, can_lose, ())}
 
 
 def test_every_node_knows_of_a_stalled_disk_until_it_answers_again() -> None:
