@@ -141,6 +141,9 @@ def test_status_shows_whole_addresses_in_a_terminal_of_80_columns(draw: Draw) ->
 def test_status_tells_a_lost_member_from_the_learner_that_has_its_name(told: str) -> None:
     """A node that cannot check a token yet does not tell its name."""
     nodes = [other_node(told, f"{HOST}:7400", "learning", reason=""), other_node(NODE, "", reason="", seen_by=[])]
+    table = status._table(nodes)
+    state = table.columns.index("STATE")
+    assert [(row[0], row[state]) for row in table.rows] == [(told or "-", "learning"), (NODE, "unreachable")]
     (note,) = status._notes(nodes, "")
     assert note == f"{NODE}: no node that has answered reaches the member that had this name with another disk"
 
