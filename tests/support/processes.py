@@ -274,7 +274,7 @@ class Holder(Process):
 class Quorum:
     """Real nodes, and the holders that use them. A ``with`` block starts the nodes, and kills every process at its end.
 
-    Each node starts from a settings file, as in docs/hosts.md, and admits undeclared leases.
+    Each node starts from a settings file, as in docs/hosts.md, and admits every client and undeclared leases.
 
     Attributes:
         folder: The directory for data and logs.
@@ -333,6 +333,7 @@ class Quorum:
             "data": str(node.data),
             "cluster": self.cluster,
             "auto-declare": True,
+            "auth": "open",
             "listen-client": f"{node.place.host}:{node.client_port}",
             "listen-peer": f"{node.place.host}:{node.peer_port}",
             "listen-http": f"{node.place.host}:{node.http_port}",

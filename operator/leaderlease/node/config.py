@@ -66,7 +66,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
             and clients verify the node.
         tls_client_auth: Require clients to present a certificate signed by the same CA.
         auth: ``open`` or ``tokens``. With ``tokens``, clients must present a CA-signed certificate or a ServiceAccount
-            token.
+            token. None if neither was chosen, which acts like ``open``, but only where no other host gains access.
         viewer_account: The ServiceAccount, as ``namespace/name``, whose tokens without a pod may read everything
             except nonces. Empty for none.
         administrator_account: The ServiceAccount whose tokens without a pod may do everything. Empty for none.
@@ -98,7 +98,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     tls_key: Path | None = None
     tls_ca: Path | None = None
     tls_client_auth: bool = False
-    auth: str = "open"
+    auth: str | None = None
     viewer_account: str = ""
     administrator_account: str = ""
 
@@ -111,6 +111,11 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     def has_tls(self) -> bool:
         """Return whether connections are encrypted."""
         return self.tls_cert is not None
+
+    @property
+    def auth_mode(self) -> str:
+        """The one of ``AUTH_MODES`` that applies to a client that has passed the TLS handshake."""
+        return self.auth or "open"
 
     @property
     def may_found_again(self) -> bool:
@@ -193,7 +198,7 @@ def check_config(config: NodeConfig) -> list[str]:
             "--auto-replace requires TLS, because otherwise any host could claim the name of a lost member and take "
             "over its vote; set --tls-cert, --tls-key and --tls-ca"
         )
-    if config.auth not in AUTH_MODES:
+    if config.auth_mode not in AUTH_MODES:
         refuse("--auth", config.auth, f"one of {', '.join(AUTH_MODES)}")
     if config.auth == "tokens" and not config.has_tls:
         raise ConfigError(
@@ -201,7 +206,31 @@ def check_config(config: NodeConfig) -> list[str]:
             "--tls-ca"
         )
     _check_accounts(config)
+    _check_access(config)
     return [*_shared_addresses(config.peers), *size_warnings(len(config.peers))]
+
+
+def listens_on_loopback(address: str) -> bool:
+    """Return whether only this machine can reach a listen address. No name but ``localhost`` is known to be so."""
+    return is_loopback(address.strip().lower())
+
+
+def _check_access(config: NodeConfig) -> None:
+    """Refuse to let other hosts control the node, unless ``--auth open`` asks for it."""
+    if config.auth is not None or config.tls_client_auth:
+        return
+    ports = {"--listen-client": config.listen_client}
+    protection = "--tls-client-auth"
+    if not config.has_tls:
+        # With TLS, the peer port always requires a certificate.
+        ports["--listen-peer"] = config.listen_peer
+        protection = "--tls-cert, --tls-key, --tls-ca and --tls-client-auth"
+    for flag, address in ports.items():
+        if address and not listens_on_loopback(address):
+            raise ConfigError(
+                f"{flag}: {address!r} is not a loopback address, so every host that reaches it could control all "
+                f"leases; set {protection} (see `leaderlease help hosts`), or --auth open if you trust all these hosts"
+            )
 
 
 def _check_accounts(config: NodeConfig) -> None:

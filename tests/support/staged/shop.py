@@ -143,7 +143,7 @@ class Shop:
         """Start a node with the disk that it has."""
         ip = NODES[name]
         if self.tls is not None:
-            settings |= dict(zip(("tls_cert", "tls_key", "tls_ca"), self.tls, strict=True), auth="tokens")
+            settings |= dict(zip(("tls_cert", "tls_key", "tls_ca"), self.tls, strict=True))
         config = NodeConfig(
             name=name,
             data=self.disk(name),
@@ -153,6 +153,7 @@ class Shop:
             listen_client=f"{ip}:7400",
             listen_peer=f"{ip}:7401",
             listen_http=f"{ip}:7402",
+            auth="open" if self.tls is None else "tokens",
             **settings,
         )
 

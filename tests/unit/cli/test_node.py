@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.cli import node as node_module
-from leaderlease.node.config import NodeConfig
+from leaderlease.node.config import NodeConfig, check_config
 from support import messages as said
 from support.commands import Cli
 from support.refusals import names, refused
@@ -119,6 +119,64 @@ def test_settings_with_fixed_choices_are_case_insensitive(cli: Cli, configs: lis
     ran = cli(*_node(tmp_path, "--config", str(tmp_path / "node.toml")))
     assert ran.code == 0, ran.err
     assert configs[0].auth == "open"
+
+
+TLS = ("--tls-cert", "node.crt", "--tls-key", "node.key", "--tls-ca", "ca.crt")
+
+
+@pytest.fixture
+def only_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Check the settings of a node instead of starting it."""
+    monkeypatch.setattr(node_module, "run_node", check_config)
+
+
+@pytest.mark.usefixtures("only_checks")
+@pytest.mark.parametrize("flag", ["--listen-client", "--listen-peer"])
+@pytest.mark.parametrize("address", ["0.0.0.0:1", ":1", "*:1", "[::]:1", "192.0.2.1:1", "[2001:db8::1]:1", "node-0:1"])
+def test_node_beyond_loopback_refuses_to_start_until_its_access_is_chosen(
+    cli: Cli, tmp_path: Path, flag: str, address: str
+) -> None:
+    refused(cli(*_node(tmp_path, flag, address)), 2, (flag, address, "--tls-cert", "--auth open"))
+
+
+@pytest.mark.usefixtures("only_checks")
+@pytest.mark.parametrize("more", [(), ("--no-tls-client-auth",)])
+def test_tls_alone_does_not_protect_the_client_port(cli: Cli, tmp_path: Path, more: tuple[str, ...]) -> None:
+    ran = cli(*_node(tmp_path, "--listen-client", ":1", *TLS, *more))
+    refused(ran, 2, ("--listen-client", "--tls-client-auth", "--auth open"))
+
+
+@pytest.mark.usefixtures("only_checks")
+@pytest.mark.parametrize(
+    "options",
+    [
+        ("--listen-client", ":1", "--listen-peer", ":2", *TLS, "--tls-client-auth"),
+        ("--listen-client", ":1", "--listen-peer", ":2", *TLS, "--auth", "tokens"),
+        ("--listen-client", ":1", "--listen-peer", ":2", "--auth", "open"),
+        ("--listen-peer", ":2", *TLS),
+        ("--listen-http", ":3"),
+        ("--listen-client", "localhost:1", "--listen-peer", "[::1]:2"),
+        ("--listen-client", " 127.0.0.2:1", "--listen-peer", "LOCALHOST:2"),
+    ],
+)
+def test_node_starts_if_no_stranger_becomes_an_administrator_by_default(
+    cli: Cli, tmp_path: Path, options: tuple[str, ...]
+) -> None:
+    ran = cli(*_node(tmp_path, *options))
+    assert ran.code == 0, ran.err
+
+
+@pytest.mark.usefixtures("only_checks")
+def test_open_access_can_be_chosen_in_the_file_or_by_a_variable_that_is_not_empty(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = _node(tmp_path, "--listen-client", ":1")
+    (file := tmp_path / "node.toml").write_text('auth = "open"\n')
+    assert cli(*node, "--config", file).code == 0
+    monkeypatch.setenv("LEADERLEASE_AUTH", "open")
+    assert cli(*node).code == 0
+    monkeypatch.setenv("LEADERLEASE_AUTH", "")
+    refused(cli(*node), 2, "--auth open")
 
 
 def test_help_shows_environment_variables_and_defaults(cli: Cli) -> None:
