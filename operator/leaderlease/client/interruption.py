@@ -65,6 +65,11 @@ class Interruption:
             _latest = Exit()
         return cls("the program exits", _latest)
 
+    @classmethod
+    def at_once(cls, cause: str) -> Self:
+        """Return an interruption after which nobody can wait."""
+        return cls(cause, Exit(left_s=0.0))
+
     def count_wait(self, waited_s: float) -> None:
         """Shorten the waits that follow in the same exit. Concurrent waits count once."""
         if self.exit is not None:

@@ -95,7 +95,7 @@ class _Block:
         lease.on_change = None
         worker.remove_done_callback(self._worker_ended)
         if error is None and (self._is_cancelled or worker.cancelling() > self._cancelling):
-            lease._interrupt(Interruption("the block was cancelled"))
+            lease._allowance.interrupt(Interruption("the block was cancelled"))
         is_ours = False
         if self._is_cancelled:
             # As in asyncio.timeout, only our own cancellation is converted into another exception.

@@ -6,6 +6,7 @@ import os
 
 import pytest
 
+from leaderlease.client.core.allowance import Decision
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.lease import Denied, Lease, Verification
@@ -114,7 +115,7 @@ def test_h23_check_fails_if_another_thread_leaves_the_block_during_the_call() ->
 
     def leave_meanwhile() -> Instant:
         held.lease._clock = clock
-        assert held.lease._end_checks() == 0
+        assert held.lease._decide() is Decision.RELEASE
         return clock()
 
     held.lease._clock = leave_meanwhile
@@ -126,4 +127,4 @@ def test_check_remembers_only_the_latest_end_of_work() -> None:
     lease = Held().lease
     for need in (1, 2, 0.5, math.nan, -1, 0.25):
         lease.check(need)
-    assert (len(lease._work_ends_ms), lease._end_checks()) == (1, 2)
+    assert lease._work_left_s() == 2

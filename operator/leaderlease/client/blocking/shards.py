@@ -38,7 +38,7 @@ class ShardThreads:
             try:
                 self._interruption = Interruption.by(error, of_shards=True)
                 for lease in self._leases.copy().values():
-                    lease._interrupt(self._interruption)
+                    lease._allowance.interrupt(self._interruption)
                 call.cancel()
                 call.wait()
             finally:
@@ -71,7 +71,7 @@ class ShardThreads:
         inner.on_change = lease._copy_events
         self._leases[shard] = inner
         if self._interruption:  # The caller's thread may not have seen this shard.
-            inner._interrupt(self._interruption)
+            inner._allowance.interrupt(self._interruption)
 
         def work() -> None:
             failure = None
