@@ -99,9 +99,9 @@ paths:
       operationId: release
       summary: Report that the work has ended, so that the next leader begins at once
       description: >-
-        The sidecar then competes again. Name the `term`, or a late or repeated request can end a later one. An invalid
-        successor or term is logged and ignored. For a set of shards, the body or the query must name a valid `shard`
-        and `term`, and any successor is ignored.
+        The sidecar then competes again. The body or the query must name the `term`, so that a late or repeated request
+        cannot end a later one. An invalid successor is logged and ignored. For a set of shards, the request must also
+        name the `shard`, and any successor is ignored.
       parameters:
         - $ref: "#/components/parameters/Name"
         - $ref: "#/components/parameters/Successor"
@@ -122,7 +122,7 @@ paths:
         "202":
           $ref: "#/components/responses/Release"
           description: This process no longer leads, but the release is unconfirmed. The lease may have to expire.
-        "400": {$ref: "#/components/responses/Error", description: The shard or its term is missing or invalid.}
+        "400": {$ref: "#/components/responses/Error", description: "The term or the shard is missing, invalid, or has two values. Nothing has changed."}
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/UnknownLease"}
         "409":
@@ -154,7 +154,7 @@ paths:
       requestBody: {$ref: "#/components/requestBodies/Successor"}
       responses:
         "202": {$ref: "#/components/responses/SteppingDown"}
-        "400": {$ref: "#/components/responses/Error", description: The body or the successor is invalid.}
+        "400": {$ref: "#/components/responses/Error", description: "The body, the successor or the term is invalid."}
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/UnknownLease"}
         "409": {$ref: "#/components/responses/NoHolder"}
@@ -175,7 +175,7 @@ paths:
       requestBody: {$ref: "#/components/requestBodies/Successor"}
       responses:
         "202": {$ref: "#/components/responses/SteppingDown"}
-        "400": {$ref: "#/components/responses/Error", description: The successor is missing or invalid.}
+        "400": {$ref: "#/components/responses/Error", description: "The successor is missing, or the body, the successor or the term is invalid."}
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/UnknownLease"}
         "409": {$ref: "#/components/responses/NoHolder"}
@@ -373,7 +373,7 @@ components:
     Term:
       name: term
       in: query
-      description: The only term that this request may end, unless the body names one.
+      description: The only term that this request may end. If the body also names one, they must be equal.
       schema: {$ref: "#/components/schemas/Term"}
     LockId: {name: id, in: path, required: true, description: The `id` of a lock., schema: {type: string}}
 

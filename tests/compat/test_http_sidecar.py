@@ -44,7 +44,7 @@ ROUTES = [
     ("standby", "GET", "/", 200),
     ("standby", "GET", "/leader", 503),
     ("standby", "GET", "/readyz", 200),
-    ("standby", "POST", "/v1/leases/web/release", 409),
+    ("standby", "POST", "/v1/leases/web/release?term=1", 409),
 ]
 """Requests that change nothing. "pod" is the leader at its ``--listen-pod`` address."""
 
@@ -182,8 +182,8 @@ def test_transfer_events_are_streamed_and_replayed_after_reconnect(quorum: Local
             assert next(iter(events))["event"] != "state"
 
         check_post(leader, "/v1/leases/web/step-down", 202)
-        leader.until_leader()
-        check_post(leader, "/v1/leases/web/release", 200)
+        term = leader.until_leader()["term"]
+        check_post(leader, f"/v1/leases/web/release?term={term}", 200)
 
 
 @pytest.mark.parametrize(("action", "status"), [("release", 200), ("step-down", 202), ("transfer", 202)])
@@ -211,8 +211,8 @@ def test_release_that_no_majority_confirms_gets_202_or_504_for_a_permanent_lock(
         )
         until("web-0 leads both", lambda: all(sidecar.document(lease)["is_leader"] for lease in ("web", "lock")))
         quorum.kill(quorum.nodes[0])
-        check_post(sidecar, "/v1/leases/web/release", 202)
-        check_post(sidecar, "/v1/leases/lock/release", 504)
+        check_post(sidecar, "/v1/leases/web/release?term=1", 202)
+        check_post(sidecar, "/v1/leases/lock/release?term=1", 504)
 
 
 def test_sidecar_exits_with_0_on_sigterm_and_removes_leader_file(shell: Shell) -> None:

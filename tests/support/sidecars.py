@@ -93,6 +93,10 @@ class Sidecar(Program):
         found: dict[str, Any] = self.ask("GET", f"/?lease={lease}" if lease else "/").json
         return found
 
+    def release(self, lease: str) -> Reply:
+        """Release the term that the sidecar reports, as an application does."""
+        return self.ask("POST", f"/v1/leases/{lease}/release?term={self.document(lease)['term']}")
+
     def is_leader(self) -> bool:
         """Return whether the sidecar reports that it is the leader."""
         return bool(self.document()["is_leader"])

@@ -112,7 +112,10 @@ def main() -> None:
             done += 1
     LOG.with_suffix(".ended").write_text(str(boottime_ms()))
     if RELEASES:
-        urllib.request.urlopen(f"{os.environ['LEADERLEASE_URL']}/v1/leases/app/release", b"").close()
+        lease = f"{os.environ['LEADERLEASE_URL']}/v1/leases/app"
+        with urllib.request.urlopen(lease) as answer:
+            held = json.load(answer)["term"]
+        urllib.request.urlopen(f"{lease}/release?term={held}", b"").close()
 
 
 if __name__ == "__main__":

@@ -166,7 +166,7 @@ def test_log_shows_whether_the_sidecar_leads(sidecars: Sidecars, tmp_path: Path)
         assert report_in_log(reworded(sidecar.output, "other words"), NAME) == leading
         assert report_in_log(sidecar.output, "test/other") == SidecarReport(cause="")
         client.declare(NAME, mode="Paused")
-        sidecar.ask("POST", "/v1/leases/x/release")
+        sidecar.release("x")
         until(
             "the log shows the release", lambda: report_in_log(sidecar.output, NAME) == SidecarReport(FORMER, cause="")
         )

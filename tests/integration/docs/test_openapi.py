@@ -153,7 +153,7 @@ def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: 
         expect(404, leader.port, path, "?lease=unknown", name="unknown")
     for path in (RELEASE, STEP_DOWN, TRANSFER):
         expect(403, leader.pod_port, path)
-        expect(409, idle.port, path, name="vacant", body=SUCCESSOR)
+        expect(409, idle.port, path, "?term=1", name="vacant", body=SUCCESSOR)
     expect(400, leader.port, STEP_DOWN, body="{")
     expect(400, leader.port, TRANSFER)
     expect(400, leader.port, "/v1/events", Last_Event_ID="x")
@@ -165,7 +165,7 @@ def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: 
             unseen.remove(("/v1/events", stream.status))
             expect(202, leader.port, STEP_DOWN)
             expect(202, leader.port, TRANSFER, body=SUCCESSOR)
-            expect(200, leader.port, RELEASE)
+            expect(200, leader.port, RELEASE, "?term=1")
             check_events(stream, last="released")
     holder = until("a sidecar leads again", lambda: next(filter(Sidecar.is_leader, (standby, leader)), None))
     check_shards(quorum, sidecars, expect)
@@ -173,8 +173,8 @@ def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: 
     quorum.kill(quorum.nodes[0])
     with ThreadPoolExecutor() as pool:  # Each of these waits for a timeout.
         waiting = [
-            pool.submit(expect, 202, holder.port, RELEASE),
-            pool.submit(expect, 504, lock.port, RELEASE, name="lock"),
+            pool.submit(expect, 202, holder.port, RELEASE, f"?term={holder.document()['term']}"),
+            pool.submit(expect, 504, lock.port, RELEASE, "?term=1", name="lock"),
             pool.submit(expect, 503, idle.port, VERIFY, "?term=1", name="vacant"),
             pool.submit(expect, 503, idle.port, STEP_DOWN, name="vacant"),
             pool.submit(expect, 503, idle.port, TRANSFER, "?successor=standby", name="vacant"),

@@ -152,7 +152,7 @@ def test_leading_sidecar_releases(bad: BadNode, other: blocking.Client, name: st
         sidecar = sidecars.start("pod", short)
         sidecar.until_leader()
         with bad.failing(fault):
-            assert sidecar.ask("POST", f"/v1/leases/{short}/release").status == 200
+            assert sidecar.release(short).status == 200
             assert not other.verify(name, 1)
 
 

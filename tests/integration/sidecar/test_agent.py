@@ -82,7 +82,7 @@ def test_nonce_of_a_released_lease_is_not_reused(sidecars: Sidecars) -> None:
     term = sidecar.until_leader()["term"]
     sidecar.until_saved(term)
     declare("Paused")
-    assert sidecar.ask("POST", "/v1/leases/released/release").json == {
+    assert sidecar.release("released").json == {
         "lease": "test/released",
         "released": True,
         "term": term,
@@ -183,7 +183,7 @@ def test_successor_is_not_elected_until_the_application_releases_the_lease(sidec
     first.until_file(is_leader=False)
     assert second.ask("GET", f"/v1/leases/grace/verify?term={term}").status == 200
     assert not second.is_leader()
-    assert first.ask("POST", "/v1/leases/grace/release").status == 200
+    assert first.release("grace").status == 200
     assert second.until_leader()["term"] == term + 1
 
 
@@ -330,4 +330,4 @@ def test_holder_refuses_to_step_down_from_a_paused_lease_but_releases_it(
             refused(holder.ask("POST", "/v1/leases/paused/step-down"), 503, mode)
             refused(holder.ask("POST", "/v1/leases/paused/transfer", '{"successor": "pod-b"}'), 503, mode)
     assert holder.is_leader()
-    assert holder.ask("POST", "/v1/leases/paused/release").status == 200
+    assert holder.release("paused").status == 200

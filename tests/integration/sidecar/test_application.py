@@ -101,7 +101,7 @@ def test_restarted_sidecar_waits_for_application_to_release_permanent_lock(
     first.kill()
     first.start().until_state("stepping_down")
     assert _holder(nodes, "awaited") == "pod-a"
-    assert first.ask("POST", "/v1/leases/awaited/release").status == 200
+    assert first.release("awaited").status == 200
     until("a new term begins", lambda: second.document()["term"] == 2)
 
 
@@ -109,7 +109,7 @@ def test_restarted_sidecar_waits_for_application_to_release_permanent_lock(
 def test_unwritable_leader_file_is_removed_before_lease_is_released(sidecars: Sidecars, duration: str) -> None:
     first, second = _pair(sidecars, f"full-{duration}", shared=("--duration", duration))
     resource.prlimit(first.process.pid, resource.RLIMIT_FSIZE, (0, 0))
-    assert first.ask("POST", f"/v1/leases/full-{duration}/release").status == 200
+    assert first.release(f"full-{duration}").status == 200
     assert not first.file.exists()
     second.until_leader()
 
@@ -199,7 +199,7 @@ def test_release_after_sigterm_is_answered_before_the_sidecar_exits(sidecars: Si
     first, second = _pair(sidecars, lease, "--step-down-grace", "60", shared=("--duration", duration))
     first.signal(signal.SIGTERM)
     first.until_state("stepping_down")
-    assert first.ask("POST", f"/v1/leases/{lease}/release").status == 200
+    assert first.release(lease).status == 200
     second.until_leader()
     assert first.exit_code() == 0
 

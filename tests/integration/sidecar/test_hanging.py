@@ -132,7 +132,7 @@ def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
     file.until_hanging()
     with leaderlease.blocking.connect(nodes.endpoints) as client, ThreadPoolExecutor() as pool:
         latest_ms = boot_ms() + sidecar.document()["remaining_ms"]
-        pool.submit(sidecar.ask, "POST", "/v1/leases/deadline/release")
+        pool.submit(sidecar.ask, "POST", "/v1/leases/deadline/release?term=1")
         with client.acquire("test/deadline", "next", duration="10m", timeout=PATIENCE_S):
             assert boot_ms() >= latest_ms
 
@@ -150,7 +150,7 @@ def test_lease_is_released_as_soon_as_a_slow_write_of_the_leader_file_completes(
         until("it sees the lock", lambda: "holds the lock file" in sidecar.output)
         file = hang(_file(sidecar))
         if proof == "release":
-            pool.submit(sidecar.ask, "POST", f"/v1/leases/{lease}/release")
+            pool.submit(sidecar.ask, "POST", f"/v1/leases/{lease}/release?term=1")
         else:
             application.kill()
         sidecar.until_state("stepping_down")
@@ -169,7 +169,7 @@ def test_h18_release_request_is_not_sent_until_it_is_recorded_on_disk(
     lease = f"mark-{duration}"
     sidecar = _lead(sidecars, lease, "--duration", duration)
     record = hang(_record(sidecar, lease))
-    reply = sidecar.ask("POST", f"/v1/leases/{lease}/release")
+    reply = sidecar.release(lease)
     assert (reply.json["released"], b"--state-dir" in reply.body, sidecar.is_leader()) == (False, True, False)
     assert _is_held(nodes, f"test/{lease}")
     record.close()
@@ -185,7 +185,7 @@ def test_sidecar_imports_no_modules_while_leading(sidecars: Sidecars) -> None:
     for path in ("/metrics", "/v1/leases", "/v1/leases/imports/verify?term=1", "/nothing?a=%20"):
         sidecar.ask("GET", path)
     sidecar.ask("POST", "/v1/leases/imports/transfer", '{"successor": "b"}', Origin="http://localhost")
-    assert sidecar.ask("POST", "/v1/leases/imports/release").status == 200
+    assert sidecar.release("imports").status == 200
     assert "import time" not in sidecar.output.split("elected, term 1")[1]
 
 

@@ -24,7 +24,7 @@ def test_documented_python_example_acts_only_while_the_sidecar_is_the_leader(sid
     assert leader.ask("POST", "/v1/leases/loss/step-down").status == 202
     leader.until_file(is_leader=False)
     assert says(leader) == "stand by"
-    assert leader.ask("POST", "/v1/leases/loss/release").status == 200
+    assert leader.release("loss").status == 200
     leader.stop()
     assert says(leader) == "stand by"
 

@@ -157,16 +157,16 @@ def test_release_endpoint_returns_200_only_if_a_majority_acknowledges_the_releas
     sidecar = its_sidecars.start("pod-a", "short", "--lease", "endless")
     for lease in ("short", "endless"):
         until(lease, lambda: sidecar.document(lease)["is_leader"])  # noqa: B023
-        released = sidecar.ask("POST", f"/v1/leases/{lease}/release")
+        released = sidecar.release(lease)
         assert (released.status, released.json) == (200, {"lease": f"test/{lease}", "released": True, "term": 1})
         assert sidecar.ask("GET", f"/v1/leases/{lease}/verify?term=1").status == 409
     for lease in ("short", "endless"):
         until(f"{lease}, again", lambda: sidecar.document(lease)["is_leader"])  # noqa: B023
     alone.kill(alone.nodes[0])
-    timed = sidecar.ask("POST", "/v1/leases/short/release")
+    timed = sidecar.release("short")
     assert (timed.status, timed.json["released"], timed.json["term"]) == (202, False, 2)
     names(timed.json["reason"], "60 s")
-    endless = sidecar.ask("POST", "/v1/leases/endless/release")
+    endless = sidecar.release("endless")
     assert (endless.status, endless.json["released"], endless.json["term"]) == (504, False, 2)
     assert "leaderlease release test/endless --revoke --term 2" in endless.json["error"]
     assert not sidecar.document("short")["is_leader"]

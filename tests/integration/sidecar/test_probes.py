@@ -113,7 +113,7 @@ def test_sidecar_that_no_longer_competes_is_ready_only_while_it_holds_a_lease(si
 
         run_stop_hook(holder)
         assert (holder.is_leader(), holder.ask("GET", "/readyz").status) == (True, 200)
-        assert holder.ask("POST", "/v1/leases/forgotten/release").status == 200
+        assert holder.release("forgotten").status == 200
         assert until_unready(holder) == reason
 
 

@@ -271,13 +271,18 @@ async def test_p16_invalid_release_names_the_field_and_ends_nothing(pod: Pod) ->
         (b'{"shard": 0}', "term is"),
         (b'{"shard": 4, "term": 1}', "shard.*4.*0 to 3"),
         (b'{"shard": -1, "term": 1}', "shard.*-1"),
-        (b'{"shard": true, "term": 1}', "bool.*shard"),
+        (b'{"shard": true, "term": 1}', "shard.*true"),
+        (b'{"shard": 0, "term": null}', "term.*null"),
+        (b'{"shard": 0, "term": 2, "term": 1}', "term.*2.*1"),
+        (b'{"shard": 1, "shard": 0, "term": 1}', "shard.*1.*0"),
         (b'{"shard": 0, "term": 0}', "term.*0"),
         (b"\xff", "body"),
     ):
         with pytest.raises(HttpError, match=named) as caught:
             await pod.post(body)
         assert caught.value.status == 400
+    with pytest.raises(HttpError, match=r"shard.*0.*1"):
+        await pod.post(b'{"shard": 0, "term": 1}', shard="1")
     assert len(pod.mine()) == 4
 
 

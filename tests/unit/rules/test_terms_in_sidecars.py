@@ -14,6 +14,7 @@ from leaderlease.sidecar import agent
 from leaderlease.sidecar.api.leases import Api
 from leaderlease.sidecar.config import SidecarConfig
 from support.holder_fixtures import virtual_time
+from support.refusals import names
 from support.served import ServedCluster, endpoint
 from support.slow_disk import SlowDisk
 from support.virtual_time import VirtualTime, clock
@@ -44,8 +45,11 @@ class Pod:
         self.sidecar._state.close()
         assert self.sidecar._tasks.failure is None
 
+    def document(self) -> Any:
+        return json.loads(self.api.handle(Request("GET", "/v1/leases/billing", {}, {}, b"")).body)
+
     def state(self) -> tuple[str, int]:
-        document = json.loads(self.api.handle(Request("GET", "/v1/leases/billing", {}, {}, b"")).body)
+        document = self.document()
         return document["state"], document["term"]
 
     async def post(self, action: str, body: bytes = b"", **query: str) -> int:
@@ -91,8 +95,7 @@ async def pod(
         ({}, b'{"term": 1, "successor": 7}'),
         ({"term": "1"}, b"done"),
         ({"term": "1"}, b'{"term": null}'),
-        ({"term": "1"}, b'{"term": "mine"}'),
-        ({"term": "2"}, b'{"term": 1}'),
+        ({"term": "1"}, b'{"term": 1}'),
     ],
 )
 async def test_p16_repeated_release_does_not_end_the_next_term(pod: Pod, query: dict[str, str], body: bytes) -> None:
@@ -113,29 +116,44 @@ async def test_p16_request_for_a_term_that_never_began_changes_nothing(pod: Pod,
     assert pod.state() == ("leading", 1)
 
 
-@pytest.mark.parametrize(
-    ("query", "body", "is_logged"),
-    [
-        ({}, b"", False),
-        ({}, b'{"term": null}', False),
-        ({}, b"done", True),
-        ({}, b"[1]", True),
-        ({}, b"\xff", True),
-        ({}, b'{"term": ' + b"[" * 4000, True),
-        ({}, b'{"term": true}', True),
-        ({}, b'{"term": {"of": "billing"}}', True),
-        ({}, b'{"reason": "done"}', True),
-        ({"term": ""}, b"", True),
-        ({"term": "null"}, b"", True),
-    ],
-    ids=lambda value: repr(value)[:30],
-)
-async def test_release_that_names_no_term_ends_the_held_one(
-    pod: Pod, caplog: pytest.LogCaptureFixture, query: dict[str, str], body: bytes, is_logged: bool
+@pytest.mark.parametrize("action", ["release", "step-down", "transfer"])
+async def test_p16_request_with_an_invalid_term_is_refused_and_logged_once(
+    pod: Pod, caplog: pytest.LogCaptureFixture, action: str
 ) -> None:
-    assert await pod.post("release", body, **query) == 200
-    assert pod.state() == ("leading", 2)
-    assert any(record.name == "leaderlease.sidecar.api" for record in caplog.records) == is_logged
+    for term in ("null", "None", "undefined", "", "NaN", "1.5", "-1", "1,1"):
+        assert await pod.post(action, term=term, successor="pod-b") == 400, term
+    for value in (b"null", b'""', b"true", b"1.5", b"1e999", b"[1]", b'{"of": "billing"}'):
+        assert await pod.post(action, b'{"term": %s}' % value, successor="pod-b") == 400, value
+    assert pod.state() == ("leading", 1)
+    (logged,) = (record.getMessage() for record in caplog.records if record.name == "leaderlease.sidecar.api")
+    names(logged, NAME, action, "term", "'null'")
+
+
+@pytest.mark.parametrize("action", ["release", "step-down", "transfer"])
+async def test_p16_request_with_two_different_terms_is_refused(pod: Pod, action: str) -> None:
+    for query, body in (
+        ({"term": "2"}, b'{"term": 1}'),
+        ({"term": "1"}, b'{"term": 2}'),
+        ({"term": "1"}, b'{"term": "mine"}'),
+        ({"term": "null"}, b'{"term": 1}'),
+        ({}, b'{"term": 2, "term": 1}'),
+    ):
+        assert await pod.post(action, body, successor="pod-b", **query) == 400, (query, body)
+    assert pod.state() == ("leading", 1)
+
+
+async def test_p16_release_without_a_term_is_refused(pod: Pod) -> None:
+    for body in (b"", b"{}", b"term=1", b"[1]", b'[["term", 1]]', b"\xff", b'{"term": ' + b"[" * 4000, b'{"token": 1}'):
+        assert await pod.post("release", body) == 400, body
+    assert pod.state() == ("leading", 1)
+
+
+async def test_refused_release_keeps_the_lease_until_the_last_deadline(pod: Pod) -> None:
+    rival = await pod.queue("pod-b")
+    deadline_ms = clock().boot_ms + pod.document()["remaining_ms"]
+    assert [await pod.post("step-down"), await pod.post("release")] == [202, 400]
+    assert (await rival).term == 2
+    assert clock().boot_ms >= deadline_ms
 
 
 async def test_release_names_term_and_successor_in_one_body(pod: Pod) -> None:
@@ -157,7 +175,7 @@ async def test_restarted_sidecar_reports_and_releases_the_term_of_its_previous_p
 
 @pytest.mark.parametrize("action", ["step-down", "transfer"])
 async def test_p16_step_down_applies_only_to_the_term_that_it_names(pod: Pod, action: str) -> None:
-    await pod.post("release")
+    await pod.post("release", term="1")
     assert await pod.post(action, term="1", successor="pod-b") == 409
     assert await pod.post(action, b'{"term": 1, "successor": "pod-b"}') == 409
     assert pod.state() == ("leading", 2)
@@ -167,7 +185,7 @@ async def test_p16_step_down_applies_only_to_the_term_that_it_names(pod: Pod, ac
 
 async def test_p16_standby_passes_on_the_term_of_a_step_down(pod: Pod) -> None:
     rival = await pod.queue("pod-b")
-    await pod.post("release")
+    await pod.post("release", term="1")
     lease = await rival
     assert [await pod.post("step-down", term=term) for term in ("0", "1")] == [409, 409]
     assert not lease.step_down_requested.is_set()

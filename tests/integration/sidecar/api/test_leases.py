@@ -127,6 +127,9 @@ def test_verify_returns_200_for_current_term_and_409_otherwise(leader: Sidecar) 
         ("GET", "/?lease", "", 404, "''"),
         ("GET", "/?lease=first&lease=second", "", 400, "'lease'"),
         ("GET", "/?" + "&".join(f"a{i}=1" for i in range(17)), "", 400, "16"),
+        ("POST", "/v1/leases/first/release", "", 400, "?term="),
+        ("POST", "/v1/leases/first/release?term=null", "", 400, ("term", "'null'")),
+        ("POST", "/v1/leases/first/release?term=2&term=1", "", 400, "'term'"),
         ("POST", "/v1/leases/first/transfer", "", 400, "successor"),
         ("POST", "/v1/leases/first/transfer", '{"successor": " "}', 400, "successor"),
         ("POST", "/v1/leases/first/transfer?successor=%20", "", 400, "successor"),
@@ -313,7 +316,7 @@ def test_event_stream_sends_initial_state_then_leadership_changes(
     first.stop()
     assert ("elected", "2") in events.until("elected")
     second.ask("POST", "/v1/leases/events/step-down")
-    second.ask("POST", "/v1/leases/events/release")
+    second.release("events")
     assert [event for event in events.until("stopping", "released") if event[0] != "acquired"] == [
         ("stopping", "2"),
         ("released", "2"),
@@ -328,7 +331,7 @@ def test_event_stream_resumes_from_last_event_id(sidecars: Sidecars, listen: Cal
     events = listen(sidecar.port)
     assert events.next()[:2] == ("state", "1")
     events.raw.socket.close()
-    sidecar.ask("POST", "/v1/leases/resume/release")
+    sidecar.release("resume")
     sidecar.until_saved(sidecar.until_leader()["term"])
     again = listen(sidecar.port, last_id="1")
     missed = again.until("state")
@@ -341,7 +344,7 @@ def test_event_stream_resumes_from_last_event_id(sidecars: Sidecars, listen: Cal
     sidecar.until_leader()
     restarted = listen(sidecar.port, last_id="1").until("state")
     assert ("elected", "2") in restarted
-    sidecar.ask("POST", "/v1/leases/resume/release")
+    sidecar.release("resume")
     sidecar.until_saved(sidecar.until_leader()["term"])
     sidecar.kill()
     sidecar.start()
@@ -380,7 +383,7 @@ def test_release_and_step_down_requests_return_409_if_lease_is_not_held(
 ) -> None:
     standby = sidecars.start("pod-z", "first")
     until("it knows the leader", lambda: standby.document()["leader"] == "pod-a")
-    refused(standby.ask("POST", "/v1/leases/first/release"), 409, "test/first")
+    refused(standby.release("first"), 409, "test/first")
     idle = sidecars.start("pod-y", "idle", "--health", f"exec:test -e {tmp_path}/never")
     idle.until_state("unhealthy")
     refused(idle.ask("POST", "/v1/leases/idle/step-down"), 409, "test/idle")

@@ -232,7 +232,7 @@ def test_lease_can_be_released_while_locks_delay_the_exit(sidecars: Sidecars, jo
     held = lock(sidecar, f"{jobs}/a").json["id"]
     terminate(sidecar)
     assert lock(sidecar, f"{jobs}/a", wait="500ms").status == 423
-    assert sidecar.ask("POST", "/v1/leases/beside-locks/release").status == 200
+    assert sidecar.release("beside-locks").status == 200
     assert post(sidecar.port, RELEASE, held).status == 200
     assert sidecar.exit_code() == 0
 

@@ -27,7 +27,7 @@ def _asked(api: Api, method: str, path: str, **headers: str) -> int:
     """Send a request and return its HTTP error status, or 0 if the request is accepted."""
     named = {name.replace("_", "-"): value for name, value in headers.items()}
     try:
-        answer = api.handle(Request(method, path, {}, named, b""))
+        answer = api.handle(Request(method, path, {"term": "1"}, named, b""))
     except HttpError as error:
         return error.status
     if asyncio.iscoroutine(answer):
@@ -140,7 +140,7 @@ async def test_trailing_newline_is_stripped_from_the_successor_name(
 async def test_invalid_successor_in_release_request_is_ignored(body: bytes) -> None:
     named: list[str] = []
 
-    async def release(successor: str, term: int | None) -> None:
+    async def release(successor: str, term: int) -> None:
         named.append(successor)
 
     candidate = SimpleNamespace(view=SimpleNamespace(name="shop/billing", identity="pod-a", leader=""), release=release)
@@ -148,7 +148,7 @@ async def test_invalid_successor_in_release_request_is_ignored(body: bytes) -> N
         cast(Components, SimpleNamespace(owners={}, locks=None, candidates={"billing": candidate})), is_local=True
     )
     with pytest.raises(HttpError) as caught:
-        await cast(Any, api.handle(Request("POST", "/v1/leases/billing/release", {}, {}, body)))
+        await cast(Any, api.handle(Request("POST", "/v1/leases/billing/release", {"term": "1"}, {}, body)))
     assert (named, caught.value.status) == ([""], 409)
 
 
