@@ -496,7 +496,9 @@ components:
       properties:
         name:
           type: string
-          description: The same as `leader`, for programs that were written for the leader-elector sidecar.
+          description: >-
+            For programs that were written for the leader-elector sidecar. Like `leader`, but empty instead of this
+            sidecar's own identity while `is_leader` is false.
         is_leader:
           type: boolean
           description: Whether this process may act as leader.

@@ -36,7 +36,7 @@ data:
             with DIRECT.open(SIDECAR + path, data, timeout) as answer:
                 return json.load(answer)
         except (OSError, ValueError) as error:
-            return {"name": "", "is_leader": False, "term": 0, "failure": f"cannot ask the sidecar: {error}"}
+            return {"leader": "", "is_leader": False, "term": 0, "failure": f"cannot ask the sidecar: {error}"}
 
     def release(term):  # call it when the work has ended: the next pod then leads at once
         ask(f"/v1/leases/billing/release?term={term}", b"")
@@ -50,7 +50,7 @@ data:
         found = ask(timeout=min(WAIT_S, max(0.01, stop_at - asked_at)) if leads else WAIT_S)
         stop_at = asked_at + (found.get("remaining_ms") or 0) / 1000 - 0.3
         leads = found.get("is_leader") and now() < stop_at
-        says = (leads, found.get("term"), found.get("failure") or f"{found.get('name') or 'nobody'} leads")
+        says = (leads, found.get("term"), found.get("failure") or f"{found.get('leader') or 'nobody'} leads")
         if says != told:
             role = f"I lead, under term {says[1]}" if leads else f"I stand by; {says[2]}"
             print(time.strftime("%H:%M:%S"), role, flush=True)

@@ -76,6 +76,25 @@ def test_h23_sidecar_does_not_report_leadership_while_stepping_down() -> None:
     assert document.term == 7
 
 
+def test_name_is_that_of_the_sidecar_only_while_it_leads(tmp_path: Path) -> None:
+    """Programs for the leader-elector sidecar work while ``name`` is their own."""
+    told = Told()
+    own = told.view.identity
+
+    def named() -> tuple[str, str, str]:
+        document = told.view.document()
+        return document.name, _file(told, tmp_path / "leader.json")["name"], document.leader
+
+    told.view.confirm("pod-b", 5, told.clock())
+    assert named() == ("pod-b", "pod-b", "pod-b")
+    told.view.confirm(own, 6, told.clock())  # an earlier process, or another one with the same identity
+    assert named() == ("", "", own)
+    told.hold()
+    assert named() == (own, own, own)
+    told.view.is_stepping_down = True
+    assert named() == ("", "", own)
+
+
 def test_standby_reports_no_fencing_token() -> None:
     """The leader and term shown by a standby are only hints and must not be used for writes (R7)."""
     told = Told()
