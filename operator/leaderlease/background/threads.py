@@ -7,19 +7,11 @@ import threading
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from leaderlease.background.greenlets import start_thread
 
 Result = TypeVar("Result")
-
-
-class OwnThread(threading.Thread):
-    """A thread of this package that does no work under a lease, so no release waits for it."""
-
-    def __new__(cls, **options: Any) -> Any:
-        """Return a thread of gevent's class if that was installed after this import, or ``join`` would never return."""
-        return super().__new__(cls) if threading.Thread in cls.__mro__ else threading.Thread(**options)
 
 
 def call_in_thread(work: Callable[[], Result], *, name: str, on_done: Callable[[Result | Exception], object]) -> None:
@@ -41,7 +33,7 @@ def call_in_thread(work: Callable[[], Result], *, name: str, on_done: Callable[[
         call_on_loop(loop, partial(on_done, outcome))
 
     try:
-        start_thread(OwnThread(target=run, name=name, daemon=True))
+        start_thread(threading.Thread(target=run, name=name, daemon=True))
     except RuntimeError as error:  # The pod has no process IDs left.
         loop.call_soon(on_done, OSError(errno.EAGAIN, str(error)))
 

@@ -23,7 +23,7 @@ from itertools import islice
 from typing import Final, TypeVar
 
 from leaderlease.background.greenlets import is_apart, shared_lock, start_thread
-from leaderlease.background.threads import OwnThread, call_on_loop, name_thread
+from leaderlease.background.threads import call_on_loop, name_thread
 
 BRIEF_S: Final = 0.1
 """The time budget for brief waits, which is also the longest single wait."""
@@ -109,7 +109,7 @@ class Worker:
 
     def _start(self) -> None:
         if self._thread is None and self._jobs:
-            self._thread = OwnThread(target=self._serve, name=self._name, daemon=True)
+            self._thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
             try:
                 start_thread(self._thread)
             except RuntimeError:

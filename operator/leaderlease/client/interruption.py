@@ -1,7 +1,9 @@
 """Why work under a lease has not ended normally, and how long the release may then wait for that work (H23)."""
 
+import asyncio
 import math
 import sys
+import threading
 import time
 import traceback
 from dataclasses import dataclass, field
@@ -66,6 +68,13 @@ class Interruption:
         return cls("the program exits", _latest)
 
     @classmethod
+    def of_caller(cls) -> Self | None:
+        """Return the interruption that the caller handles, as in a ``finally`` or a handler of ``atexit``, if any."""
+        if not threading.main_thread().is_alive():
+            return cls.at_exit()
+        return None if (error := sys.exception()) is None else cls.by(error)
+
+    @classmethod
     def at_once(cls, cause: str) -> Self:
         """Return an interruption after which nobody can wait."""
         return cls(cause, Exit(left_s=0.0))
@@ -81,6 +90,12 @@ class Interruption:
         is_first = kind not in self.logged
         self.logged.add(kind)
         return is_first
+
+
+def cancellations() -> int:
+    """Return how many cancellations of the current task are under way or were caught."""
+    task = asyncio.current_task()
+    return 0 if task is None else task.cancelling()
 
 
 def find_exit(error: BaseException) -> BaseException | None:

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import Any, Final, Never, NoReturn
 
-from leaderlease.client.interruption import Interruption
 from leaderlease.client.lease import Lease
 from leaderlease.client.mixing import OfAsyncClient
 from leaderlease.client.origin import elsewhere
@@ -94,8 +93,7 @@ class _Block:
             return
         lease.on_change = None
         worker.remove_done_callback(self._worker_ended)
-        if error is None and (self._is_cancelled or worker.cancelling() > self._cancelling):
-            lease._allowance.interrupt(Interruption("the block was cancelled"))
+        is_cancelled = self._is_cancelled or worker.cancelling() > self._cancelling
         is_ours = False
         if self._is_cancelled:
             # As in asyncio.timeout, only our own cancellation is converted into another exception.
@@ -103,7 +101,7 @@ class _Block:
             is_ours = is_last and kind is asyncio.CancelledError and worker is asyncio.current_task()
         loss = lease._loss() if lease._is_lost else None
         is_asked = lease.step_down_requested.is_set()
-        await lease._leave(error)
+        await lease._leave(error, is_cancelled=is_cancelled)
         if is_ours or kind is None:
             if loss is not None:
                 raise loss from error

@@ -8,7 +8,7 @@ from typing import Final
 
 from leaderlease.background.greenlets import new_event_loop, run_apart, wait_for_ending_threads
 from leaderlease.background.relay import log_later
-from leaderlease.background.threads import OwnThread, call_on_loop
+from leaderlease.background.threads import call_on_loop
 
 STOP_TIMEOUT_S: Final = 5.0
 """How long ``stop`` waits for the thread to exit. As a daemon, that thread never blocks process exit."""
@@ -18,7 +18,7 @@ class LoopThread:
     """Creates an event loop and runs it. Under gevent, its sockets belong to the thread that has created them."""
 
     def __init__(self) -> None:
-        self._thread = OwnThread(target=self._run, name="leaderlease", daemon=True)
+        self._thread = threading.Thread(target=self._run, name="leaderlease", daemon=True)
         self._loop: asyncio.AbstractEventLoop | Exception | None = None
         self._runner: threading.Thread | None = None
         self._is_stopping = False

@@ -11,7 +11,7 @@ MUTANTS = (
            "await lease._wait_for_work()", "True",
            ("test_h23_release_waits_for_the_time_that_check_has_allowed",)),
     Mutant("an Elector waits for any checked time at the exit", "H23", "Candidate._begin_to_close",
-           "lease._inner._allowance.interrupt(Interruption.at_exit())", "pass",
+           "lease._inner._allowance.interrupt(interruption)", "pass",
            ("test_exit_counts_the_wait_of_a_block_against_that_of_an_elector",)),
     Mutant("an Elector admits a call that registered after the handover", "H23", "Candidate.admit",
            "yield is_nested or self.is_leader", "yield True",
