@@ -6,14 +6,19 @@ import sys
 import textwrap
 import types
 
+import celery
+import huey
 import pytest
+import schedule
 from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers.base import BaseScheduler
 
 from leaderlease import ConfigError, Elector
 from leaderlease.client.blocking import bare_functions
+from support.refusals import raises
 
 JOB = "def mail(): ...\n"
+SCHEDULE = schedule.Scheduler()
 
 
 class StoreByName(MemoryJobStore):
@@ -36,12 +41,6 @@ def traced(function):
     return functools.wraps(function)(lambda: function())
 
 
-def strict(function):
-    wrapper = traced(function)
-    bare_functions.hide_from_job_stores(wrapper, function, decorator="strict")
-    return wrapper
-
-
 @pytest.fixture
 def load(monkeypatch):
     """Return a function that runs a text as the module ``shop_jobs``, and then starts its scheduler."""
@@ -50,7 +49,7 @@ def load(monkeypatch):
         module = types.ModuleType("shop_jobs")
         monkeypatch.setitem(sys.modules, module.__name__, module)
         scheduler = Scheduler(jobstores={"default": store()}, timezone="UTC")
-        vars(module).update(leader=Elector("shop/mails"), scheduler=scheduler, traced=traced, strict=strict)
+        vars(module).update(leader=Elector("shop/mails"), scheduler=scheduler, traced=traced)
         vars(module)["add"] = functools.partial(scheduler.add_job, trigger="cron", hour=4)
         exec(textwrap.dedent(text), vars(module))
         scheduler.start(paused=True)
@@ -64,27 +63,49 @@ def warnings(caplog):
 
 
 @pytest.mark.parametrize("between", ["", "@traced\n"])
-def test_only_above_the_decorator_of_the_scheduler_warns_once(load, caplog, between):
-    module = load(f"@leader.only\n{between}@scheduler.scheduled_job('cron', hour=4)\n{JOB}")
-    module.leader.only(module.mail)
-    [warning] = warnings(caplog)
-    assert all(word in warning for word in ("shop/mails", "mail ", "`only`"))
+def test_only_above_the_decorator_of_the_scheduler_is_refused(load, between):
+    with raises(ConfigError, "shop/mails", "mail", "`only`"):
+        load(f"@leader.only\n{between}@scheduler.scheduled_job('cron', hour=4)\n{JOB}")
+
+
+def with_schedule(job):
+    return schedule.repeat(SCHEDULE.every().minute)(job)
+
+
+def with_huey(job):
+    return huey.MemoryHuey().periodic_task(huey.crontab())(job)
+
+
+def with_celery(job):
+    return celery.Celery(set_as_current=False).task(job)
+
+
+@pytest.mark.parametrize("register", [with_schedule, with_huey, with_celery])
+def test_only_is_refused_above_other_schedulers_each_time_and_allowed_below_them(register):
+    def mail(): ...
+
+    def report(): ...
+
+    leader = Elector("shop/mails")
+    register(leader.only(report))
+    registered = register(mail)
+    for _ in range(2):
+        with raises(ConfigError, "shop/mails", "mail", "`only`"):
+            leader.only(registered)
 
 
 @pytest.mark.parametrize("is_scheduled", [True, False])
-def test_job_of_schedule_is_found_behind_its_partial(monkeypatch, is_scheduled):
+def test_job_of_schedule_is_found_behind_its_partial(is_scheduled):
     def mail(): ...
 
-    schedule = types.SimpleNamespace(Job=type("Job", (), {}))
-    monkeypatch.setitem(sys.modules, "schedule", schedule)
-    job, call = schedule.Job(), functools.partial(mail)
+    job, call = schedule.Job(1), functools.partial(mail)
     job.job_func = call if is_scheduled else None
     assert bare_functions.is_scheduled(mail) is is_scheduled
 
 
 def test_repeated_decoration_reads_the_heap_once(monkeypatch):
     scans = []
-    monkeypatch.setattr(bare_functions, "is_scheduled", scans.append)
+    monkeypatch.setattr("leaderlease.client.blocking.elector.is_scheduled", scans.append)
     leader = Elector("shop/mails")
     for _ in range(3):
         leader.only(lambda: None)
@@ -92,51 +113,42 @@ def test_repeated_decoration_reads_the_heap_once(monkeypatch):
 
 
 LOST_BY_NAME = [
-    JOB + "add(DECORATOR(mail))",
-    JOB + "add(DECORATOR(mail), name='Mails')",
-    JOB + "guarded = DECORATOR(mail); add(guarded); add(guarded)",
-    JOB + "add(traced(DECORATOR(mail)))",
-    JOB + "add(DECORATOR(traced(mail)))",
-    "async def mail(): ...\nadd(DECORATOR(mail))",
-    "class Jobs:\n @classmethod\n def mail(cls): ...\nadd(DECORATOR(Jobs.mail))",
-    "def daily(job):\n add(DECORATOR(job))\n return job\n@daily\n" + JOB,
+    JOB + "add(leader.only(mail))",
+    JOB + "add(leader.only(mail), name='Mails')",
+    JOB + "guarded = leader.only(mail); add(guarded); add(guarded)",
+    JOB + "add(traced(leader.only(mail)))",
+    JOB + "add(leader.only(traced(mail)))",
+    "async def mail(): ...\nadd(leader.only(mail))",
+    "class Jobs:\n @classmethod\n def mail(cls): ...\nadd(leader.only(Jobs.mail))",
+    "def daily(job):\n add(leader.only(job))\n return job\n@daily\n" + JOB,
 ]
 
 
 @pytest.mark.parametrize("text", LOST_BY_NAME)
-def test_store_that_loses_only_takes_the_job_and_warns_once(load, caplog, text):
-    module = load(text.replace("DECORATOR", "leader.only"), StoreByName)
-    [warning] = warnings(caplog)
-    assert all(word in warning for word in (module.scheduler.get_jobs()[0].func_ref, "`only`"))
+def test_store_refuses_a_job_that_would_lose_its_decorator(load, text):
+    with pytest.raises(ConfigError, match=r"shop_jobs:.*mail.*`only`"):
+        load(text, StoreByName)
 
 
-@pytest.mark.parametrize("text", LOST_BY_NAME)
-def test_store_refuses_a_job_that_would_lose_a_strict_decorator(load, text):
-    with pytest.raises(ConfigError, match=r"shop_jobs:.*mail.*`strict`"):
-        load(text.replace("DECORATOR", "strict"), StoreByName)
-
-
-@pytest.mark.parametrize("decorator", ["leader.only", "strict"])
 @pytest.mark.parametrize(
     "text",
     [
-        "@scheduler.scheduled_job('cron', hour=4)\n@DECORATOR\n" + JOB,
-        JOB + "mail = DECORATOR(mail); add(mail)",
-        JOB + "mail = traced(DECORATOR(mail)); add(mail)",
-        JOB + "guarded = DECORATOR(mail); add(guarded); mail = guarded",
+        "@scheduler.scheduled_job('cron', hour=4)\n@leader.only\n" + JOB,
+        JOB + "mail = leader.only(mail); add(mail)",
+        JOB + "mail = traced(leader.only(mail)); add(mail)",
+        JOB + "guarded = leader.only(mail); add(guarded); mail = guarded",
     ],
 )
-def test_name_that_leads_to_the_decorator_is_stored_and_pickled_in_silence(load, caplog, text, decorator):
-    module = load(text.replace("DECORATOR", decorator), StoreByName)
+def test_name_that_leads_to_the_decorator_is_stored_and_pickled_in_silence(load, caplog, text):
+    module = load(text, StoreByName)
     [job] = module.scheduler.get_jobs()
     assert (job.func, job.func_ref) == (module.mail, "shop_jobs:mail")
     assert pickle.loads(pickle.dumps(module.mail)) is module.mail
     assert not warnings(caplog)
 
 
-@pytest.mark.parametrize("decorator", ["leader.only", "strict"])
-def test_store_in_memory_keeps_the_decorator_and_the_name_in_silence(load, caplog, decorator):
-    module = load(f"{JOB}guarded = {decorator}(mail); add(guarded)")
+def test_store_in_memory_keeps_the_decorator_and_the_name_in_silence(load, caplog):
+    module = load(f"{JOB}guarded = leader.only(mail); add(guarded)")
     [job] = module.scheduler.get_jobs()
     assert (job.func, job.name) == (module.guarded, "mail")
     assert not warnings(caplog)
