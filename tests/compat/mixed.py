@@ -10,7 +10,7 @@ import pytest
 from compat.shell import Shell
 from leaderlease.local.quorum import LocalNode
 from support.processes import Node, Place, Quorum
-from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, V0_10_0, V0_11_0, V0_12_0, Code, Release
+from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, V0_10_0, V0_11_0, V0_12_0, V0_13_0, Code, Release
 
 CLUSTER = "638d2a80-0000-4000-8000-000000000001"
 """The cluster UUID on the disks recorded for release 0.1.1 and later."""
@@ -21,6 +21,7 @@ PROGRAMS = {
     V0_10_0: CLIENTS / "since_0_10_0.py",
     V0_11_0: CLIENTS / "since_0_11_0.py",
     V0_12_0: CLIENTS / "since_0_12_0.py",
+    V0_13_0: CLIENTS / "since_0_13_0.py",
 }
 """Maps each release to a client program that requires at least that version of both the SDK and the node."""
 IN_CI = (V0_1_0, V0_1_1, RELEASES[-1])

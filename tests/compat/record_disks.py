@@ -3,6 +3,8 @@
 plain      the quorum as it was bootstrapped; killed
 compacted  after a lost member was replaced, and a compaction; killed
 era        after two disks were lost, a new era, a replacement and a compaction; stopped cleanly
+
+Each snapshot also has the records of scheduled jobs, with every kind of result.
 """
 
 import json
@@ -15,10 +17,12 @@ from pathlib import Path
 from typing import Any
 
 from compat.disks import MOMENTS, PORTS, membership, reserved, terms_of
+from compat.jobs import DAY_S, PERIOD_S, call_jobs, records
 from compat.mixed import mixed_quorum, stop_cleanly
 from compat.sdk import KEYS, fields
 from compat.shell import Shell
 from leaderlease import blocking
+from leaderlease.wire.session.periods import STARTS_MAX
 from leaderlease.wire.spec import Spec
 from support.endpoints import declare
 from support.processes import Node, Quorum
@@ -66,6 +70,7 @@ class History:
         self.copies = copies
         self.terms: dict[str, int] = {}
         self.holders: dict[str, tuple[str, str, int]] = {}
+        self.jobs: list[str] = []
 
     def use(self, name: str, *, times: int, duration: str = "1s") -> None:
         """Acquire and release a lease."""
@@ -128,6 +133,18 @@ class History:
             self.hold(f"sets/jobs/{key}-held-{moment}", "erin", duration="1h")
             self.use(f"sets/jobs/{key}-vacant-{moment}", times=2)
 
+    def run_jobs(self, moment: str) -> None:
+        """Leave jobs that have succeeded, have failed after a success, are unfinished, and have no start left."""
+        succeeded, failed, unfinished, exhausted = (
+            f"sets/jobs/{result}-{moment}" for result in ("succeeded", "failed", "unfinished", "exhausted")
+        )
+        undeclared = f"loose/succeeded-{moment}"
+        assert call_jobs(self.shell, f"{failed}=return", period_s=PERIOD_S - DAY_S) == [failed]
+        calls = [f"{succeeded}=return", f"{undeclared}=return", f"{failed}=raise", f"{unfinished}=exit"]
+        calls += [f"{exhausted}=exit"] * STARTS_MAX
+        assert len(call_jobs(self.shell, *calls)) == len(calls)
+        self.jobs += [succeeded, undeclared, failed, unfinished, exhausted]
+
     def replace_and_compact(self, node: Node) -> None:
         """Delete a member's disk, replace the member, and then compact the quorum."""
         self.quorum.join(node)
@@ -151,6 +168,7 @@ class History:
             node.lose_disk()
         survivor.kill()
         self.holders.clear()
+        self.jobs.clear()
         self.quorum.options = (*MOMENTS["era"], "--longest-grant", "2s", "--locks-ended")
         self.quorum.start()
         self.quorum.options = MOMENTS["era"]
@@ -162,6 +180,8 @@ class History:
         # A version that forgets this release makes the next holder wait for an hour.
         self.use(f"released/{moment}", times=2, duration="1h")
         self.use_parts(moment)
+        self.run_jobs(moment)
+        jobs = records(self.quorum, self.jobs)
         with blocking.connect(self.quorum.endpoints) as client:
             names = (*client.declared(), "fleet/removed", "sets/removed")
             declared = {name: fields(client.declaration(name)) for name in names}
@@ -187,6 +207,7 @@ class History:
             "carried": carried,
             "terms": dict(self.terms),
             "holders": dict(self.holders),
+            "jobs": jobs,
         }
 
 

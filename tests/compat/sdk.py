@@ -3,11 +3,11 @@
 import inspect
 import json
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol, get_origin, is_typeddict
 
 from compat.promises import Problems
 
-MADE_BY_THE_CLIENT = ("Lease", "quorum")
+MADE_BY_THE_CLIENT = ("Lead", "Lease", "Quorum", "Run", "quorum")
 """Classes whose constructors are not part of the public API."""
 PUBLIC_SPECIAL_METHODS = ("__enter__", "__aenter__", "__bool__")
 POSITIONAL = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
@@ -48,10 +48,17 @@ def _attributes(value: Any) -> dict[str, Any]:
     return {name: inner for name, inner in public.items() if not callable(inner)}
 
 
+def is_annotation(value: Any) -> bool:
+    """Return whether a name serves only to annotate types. What ``inspect`` says about it depends on the Python."""
+    return get_origin(value) is not None or is_typeddict(value) or Protocol in getattr(value, "__bases__", ())
+
+
 def describe(name: str, value: Any) -> dict[str, Any]:
-    """Return a description of the module, function or class that the SDK exports as ``name``."""
+    """Return a description of the module, function, class or type that the SDK exports as ``name``."""
     if inspect.ismodule(value):
         return {"kind": "module"}
+    if is_annotation(value):
+        return {"kind": "type"}
     if not inspect.isclass(value):
         return {"kind": "function", "arguments": _arguments(value)}
     is_error = issubclass(value, Exception)

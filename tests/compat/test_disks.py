@@ -1,26 +1,38 @@
 """Disks of release 0.1.1 and later open without data loss. ``record_disks.py`` describes the three snapshots."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
 
 from compat.disks import MOMENTS, PORTS, membership, reserved, stored, terms_of, unpack_disks
+from compat.jobs import DAY_S, PERIOD_S, call_jobs, records
 from compat.mixed import IN_CI, mixed_quorum
 from compat.promises import PROMISES
 from compat.sdk import fields
 from compat.shell import Shell
 from leaderlease import LeaseRefused, blocking
+from leaderlease.wire.session.periods import STARTS_MAX
 from support.processes import Quorum
-from support.releases import RELEASES
+from support.releases import RELEASES, V0_13_0, Release
 from support.waiting import PATIENCE_S
 
-SNAPSHOTS = [
-    pytest.param((release, moment), marks=() if release in IN_CI or moment == "era" else pytest.mark.slow)
-    for release in RELEASES[1:]
-    for moment in MOMENTS
-]
-"""CI opens a snapshot of every release. ``era`` takes the least time, because its nodes have stopped cleanly."""
+
+def snapshots(releases: Sequence[Release]) -> list[Any]:
+    """Return a case for each snapshot. The newest come first, so that tests of fewer releases share their quorums.
+
+    CI opens a snapshot of every release. ``era`` takes the least time, because its nodes have stopped cleanly.
+    """
+    return [
+        pytest.param(
+            (release, moment),
+            id=f"{release}-{moment}",
+            marks=() if release in IN_CI or moment == "era" else pytest.mark.slow,
+        )
+        for release in reversed(releases)
+        for moment in MOMENTS
+    ]
 
 
 class Opened(NamedTuple):
@@ -37,13 +49,9 @@ class Opened(NamedTuple):
     client: blocking.Client
 
 
-@pytest.fixture(
-    scope="module",
-    params=SNAPSHOTS,
-    ids=lambda param: f"{param[0]}-{param[1]}",
-)
+@pytest.fixture(scope="module", params=snapshots(RELEASES[1:]))
 def opened(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
-    """One quorum shared by all tests of a snapshot. Only the last test in this file modifies it."""
+    """One quorum shared by all tests of a snapshot. Only the last two tests in this file modify it."""
     release, moment = request.param
     folder = tmp_path_factory.mktemp("disks")
     unpack_disks(release, folder)
@@ -89,6 +97,20 @@ def test_every_held_lease_keeps_its_holder_after_an_upgrade(opened: Opened) -> N
         assert info is not None, name
         assert (info.state, info.term, info.holder.name, info.holder.nonce) == ("held", term, identity, nonce)
         assert not opened.client.try_acquire(name, "bob"), name
+
+
+@pytest.mark.parametrize("opened", snapshots(RELEASES[RELEASES.index(V0_13_0) :]), indirect=True)
+def test_j1_records_of_jobs_survive_an_upgrade_and_still_decide_which_call_runs(opened: Opened, tmp_path: Path) -> None:
+    jobs = opened.stored["jobs"]
+    for name, record in records(opened.quorum, jobs).items():
+        assert_includes(record, jobs[name])
+
+    shell = Shell(tmp_path, opened.quorum.endpoints)
+    unfinished = [name for name in jobs if "/unfinished-" in name]
+    assert unfinished
+    # Each unfinished job has used one of its starts, and no other job may start again.
+    assert call_jobs(shell, *[f"{name}=exit" for name in jobs] * STARTS_MAX) == unfinished * (STARTS_MAX - 1)
+    assert call_jobs(shell, *[f"{name}=return" for name in jobs], period_s=PERIOD_S + DAY_S) == list(jobs)
 
 
 def test_quorum_can_grant_leases_and_compact_after_an_upgrade(opened: Opened) -> None:

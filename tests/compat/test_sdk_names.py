@@ -1,4 +1,4 @@
-"""The SDK preserves the public names, arguments and defaults of every released version."""
+"""The SDK preserves the public names, arguments and defaults of the latest release."""
 
 import inspect
 import re
@@ -10,26 +10,30 @@ import pytest
 import leaderlease
 from compat import sdk
 from compat.promises import PROMISES
-from leaderlease import blocking
+from leaderlease import blocking, testing
 
 MODULES = {"leaderlease": leaderlease, "leaderlease.blocking": blocking}
+"""The modules with a client."""
+PUBLIC = {**MODULES, "leaderlease.testing": testing}
 
 
 def public_names() -> list[str]:
-    """Return the public names of all released versions. While recording, add the current classes and functions."""
+    """Return the public names of the latest release. While recording, add the current ones."""
     names = {name for name in PROMISES.known("sdk") if not name.endswith(".Client.quorum")}
     if PROMISES.is_recording:
         for prefix, module in MODULES.items():
-            public = [name for name in dir(module) if not name.startswith("_")]
-            names.update(f"{prefix}.{name}" for name in public if callable(getattr(module, name)))
+            public = {f"{prefix}.{name}": getattr(module, name) for name in dir(module) if not name.startswith("_")}
+            names.update(path for path, value in public.items() if callable(value) or sdk.is_annotation(value))
+        names.update(f"leaderlease.testing.{name}" for name in testing.__all__)
     return sorted(names)
 
 
 @pytest.mark.parametrize("path", public_names())
 def test_public_classes_and_functions_are_backward_compatible(path: str) -> None:
     prefix, _, name = path.rpartition(".")
-    assert hasattr(MODULES[prefix], name), f"{path} is gone"
-    PROMISES.check("sdk", path, sdk.describe(name, getattr(MODULES[prefix], name)), partial(sdk.lost, where=path))
+    assert hasattr(PUBLIC[prefix], name), f"{path} is gone"
+    described = sdk.describe(name if prefix in MODULES else path, getattr(PUBLIC[prefix], name))
+    PROMISES.check("sdk", path, described, partial(sdk.lost, where=path))
 
 
 @pytest.mark.parametrize(("prefix", "module"), list(MODULES.items()), ids=list(MODULES))

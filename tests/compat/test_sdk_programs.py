@@ -1,9 +1,10 @@
-"""The example programs from each release's manual run unmodified and print the same output."""
+"""The example programs from the manual of the latest release run unmodified and print the same output."""
 
 import contextlib
-import functools
 import re
-from collections.abc import Callable, Iterator
+import shutil
+import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -12,74 +13,81 @@ from compat.promises import FROZEN, PROMISES, Problems
 from compat.shell import Shell, until_printed
 from leaderlease.local.quorum import LocalQuorum
 from support.program import Program
-from support.releases import CURRENT, RELEASES, V0_1_0, Release
+from support.releases import CURRENT, RELEASES
+from support.waiting import PATIENCE_S
 
-RACES = ("exceptions_and_sigterm", "hand_over_and_operate", "watch", "watch_and_verify")
+FOLDER = FROZEN / RELEASES[-1].name / "programs"
+RACES = ("exceptions_and_sigterm", "watch_and_verify")
 """The output of these programs depends on which task is faster. Only their exit code is checked."""
-PROGRAMS = [
-    pytest.param(release, path, id=f"{release}-{path.stem}")
-    for release in RELEASES
-    for path in sorted((FROZEN / release.name / "programs").glob("*.py"))
-    if path.stem not in ("shards", "reminders")
-]
-ENDLESS = sorted(FROZEN.glob("*/programs/shards.py"))
-"""These programs need a declared set, and never end."""
-SCHEDULED = sorted(FROZEN.glob("*/programs/reminders.py"))
-"""These programs run a job every 5 s, until SIGTERM."""
+SPECIAL = ("shards", "prices", "report", "mails", "mails_tests")
+"""These programs have tests of their own."""
+KEY_SETS = {"lock_by_key": "shop/jobs", "semaphore": "shop/slots"}
+"""The sets that the manual tells the reader to declare for a program."""
 
 
 @pytest.fixture(scope="module")
-def quorums(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[Release], LocalQuorum]]:
-    """Provide a separate quorum for each released version.
-
-    The example programs print their terms, so two versions that use the same lease name cannot share a quorum.
-    """
-    with contextlib.ExitStack() as stack:
-        yield functools.cache(lambda release: stack.enter_context(LocalQuorum(tmp_path_factory.mktemp(release.name))))
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+    """A separate quorum, because the programs print their terms."""
+    with LocalQuorum(tmp_path_factory.mktemp("quorum")) as started:
+        yield started
 
 
-@pytest.mark.parametrize(("release", "program"), PROGRAMS)
-def test_example_from_an_earlier_release_still_produces_the_same_output(
-    release: Release, program: Path, quorums: Callable[[Release], LocalQuorum], tmp_path: Path
-) -> None:
-    shell = Shell(tmp_path, quorums(release).endpoints)
-    if program.stem == "lock_by_key" and "declare" not in program.read_text():
-        shell.json("declare", "shop/jobs", "--keys")
-    ran = shell.python(program)
+@contextlib.contextmanager
+def running(name: str, shell: Shell) -> Iterator[Program]:
+    """Run a program that does not end by itself."""
+    program = Program(name, shell.home / f"{name}.log")
+    try:
+        program.launch([*CURRENT.python, str(FOLDER / name)], shell.environment(), shell.home)
+        yield program
+    finally:
+        program.kill()
+
+
+@pytest.mark.parametrize("name", sorted(path.stem for path in FOLDER.glob("*.py") if path.stem not in SPECIAL))
+def test_example_from_the_latest_release_still_produces_the_same_output(name: str, shell: Shell) -> None:
+    if name in KEY_SETS:
+        shell.json("declare", KEY_SETS[name], "--keys")
+    ran = shell.python(FOLDER / f"{name}.py")
     assert ran.code == 0, ran.err
-    if program.stem in RACES:
+    if name in RACES:
         return
 
     def compare(old: list[str], new: list[str]) -> Problems:
         if old != new:
-            yield program.name, f"printed {new}, not {old}"
+            yield f"{name}.py", f"printed {new}, not {old}"
 
-    key = program.stem if release == V0_1_0 else f"{release.commit[:7]} {program.stem}"
     lines = re.sub(r"\d+\.\d+", "N", ran.out + ran.err).splitlines()
-    PROMISES.check("programs", key, sorted(lines), compare)
+    # The next release may have another program under the same name.
+    PROMISES.check("programs", f"{RELEASES[-1].commit[:7]} {name}", sorted(lines), compare)
 
 
-@pytest.mark.parametrize("program", ENDLESS, ids=lambda path: path.parents[1].name)
-def test_example_of_shards_from_an_earlier_release_works_on_every_shard(program: Path, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum, contextlib.ExitStack() as stack:
-        shell = Shell(tmp_path, quorum.endpoints)
-        shell.json("declare", "shop/queues", "--shards", "2", "--duration", "1m")
-        owner = Program(program.name, tmp_path / "owner.log")
-        stack.callback(owner.kill)
-        owner.launch([*CURRENT.python, str(program)], shell.environment(), tmp_path)
+def test_example_of_shards_from_the_latest_release_works_on_every_shard(shell: Shell) -> None:
+    shell.json("declare", "shop/queues", "--shards", "2", "--duration", "1m")
+    with running("shards.py", shell) as owner:
         for shard in range(2):
             until_printed(owner, f"shard {shard} of 2, term 1")
 
 
-@pytest.mark.parametrize("program", SCHEDULED, ids=lambda path: path.parents[1].name)
-def test_scheduled_job_from_an_earlier_release_runs_and_hands_over_at_sigterm(program: Path, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum, contextlib.ExitStack() as stack:
-        shell = Shell(tmp_path, quorum.endpoints)
-        shell.json("declare", "shop/mails", "--duration", "1h")
-        replica = Program(program.name, tmp_path / "replica.log")
-        stack.callback(replica.kill)
-        replica.launch([*CURRENT.python, str(program)], shell.environment(), tmp_path)
-        until_printed(replica, "sending reminders under term 1")
+def test_elector_from_the_latest_release_runs_and_hands_over_at_sigterm(shell: Shell) -> None:
+    shell.json("declare", "shop/prices", "--duration", "1h")
+    with running("prices.py", shell) as replica:
+        until_printed(replica, "polling under term 1")
         assert replica.stop() == 0, replica.tail()
-        ran = shell.run("run", "--lease", "shop/mails", "--wait", "30s", "--", "true")
-        assert ran.code == 0, ran.err
+    ran = shell.run("run", "--lease", "shop/prices", "--wait", "30s", "--", "true")
+    assert ran.code == 0, ran.err
+
+
+def test_scheduled_job_from_the_latest_release_runs_at_its_tick(shell: Shell) -> None:
+    shell.json("declare", "shop/jobs", "--keys")
+    with running("report.py", shell) as replica:
+        until_printed(replica, "sending the report of")
+
+
+def test_test_with_a_quorum_from_the_latest_release_passes(tmp_path: Path) -> None:
+    for name in ("mails.py", "mails_tests.py"):
+        shutil.copy(FOLDER / name, tmp_path)
+    command = [*CURRENT.python, "-c", "import sys; sys.path.append('.'); import mails_tests; mails_tests.test_mails()"]
+    ran = subprocess.run(
+        command, env=CURRENT.environment(), cwd=tmp_path, capture_output=True, text=True, timeout=PATIENCE_S
+    )
+    assert ran.returncode == 0, ran.stderr

@@ -1,0 +1,9 @@
+# mails.py
+import leaderlease
+
+
+@leaderlease.once_per("1h", "shop/jobs/mails")
+def send_mails(send):
+    for customer in (1, 2):
+        leaderlease.current_run().check(need=0.5)
+        send(customer)
