@@ -31,8 +31,8 @@ This page lists every public name of the Python package. The [SDK guide](sdk.md)
 `leaderlease.__version__` is the version of the package, and `leaderlease.testing` has \
 [a quorum for tests](#testingquorum).
 
-Later releases [keep all of this working](upgrade.md#compatibility). **Everything else is internal**, and can change \
-in any release: every other module, such as `leaderlease.client`, and every name that begins with one underscore.
+The [promise to programs](upgrade.md#compatibility) covers all of this. **Everything else is internal**, and can \
+change in any release: every other module, such as `leaderlease.client`, and every name that begins with one underscore.
 
 A few details depend on the [protocol level](protocol.md#levels) of the nodes.
 

@@ -1,7 +1,7 @@
-"""Compares the current version with the recorded interfaces of every release.
+"""Compares the current version with the interfaces of the latest release, and with the stored data of every release.
 
 The recordings are grouped into areas, with one JSON file per area and release. For example, the ``sdk`` area of release
-0.1.0 is stored in ``frozen/0.1.0/sdk.json``.
+0.13.0 is stored in ``frozen/0.13.0/sdk.json``. Earlier releases keep only the areas in ``STORED``.
 """
 
 import json
@@ -17,41 +17,44 @@ from support.releases import RELEASES, Release
 from support.sidecars import Reply
 
 FROZEN = Path(__file__).with_name("frozen")
+STORED = ("backups", "disk", "keys")
+"""The areas that hold stored data. Every release keeps them, and ``may_go.txt`` does not apply to them."""
 
 Problems = Iterator[tuple[str, str]]
 """Incompatibilities as (name, description) pairs. Each name is in the format that ``may_go.txt`` uses."""
 
 
 class Promises:
-    """The recorded interfaces of earlier releases, with which the current version must stay compatible.
+    """The recordings with which the current version must stay compatible.
 
     Attributes:
         found: The values observed in the current version, by area and key. ``record.py`` saves them.
         is_recording: If True, tests may check keys that no release has recorded yet.
+        may_go: The names of the interfaces that the current version breaks on purpose.
     """
 
     def __init__(self, releases: Sequence[Release], folder: Path = FROZEN, version: str = __version__) -> None:
         self.found: dict[str, dict[str, Any]] = defaultdict(dict)
         self.is_recording = False
         self._areas = {release: _read_areas(release, folder, version) for release in releases}
-        self._may_go = {release: _read_may_go(folder / release.name / "may_go.txt") for release in releases}
+        self.may_go = {name for path in folder.glob("*/may_go.txt") for name in _read_may_go(path)}
 
     def known(self, area: str) -> dict[str, Any]:
         """Merge the values that all releases recorded for ``area``. The newest release wins for duplicate keys."""
         return {key: value for areas in self._areas.values() for key, value in areas.get(area, {}).items()}
 
     def check(self, area: str, key: str, found: Any, compare: Callable[[Any, Any], Iterable[tuple[str, str]]]) -> None:
-        """Fail if ``compare`` reports an incompatibility between ``found`` and the value recorded for any release."""
+        """Fail if ``compare`` reports an incompatibility between ``found`` and a recorded value."""
         self.found[area][key] = found
         self._check(area, key, lambda frozen: compare(frozen, found))
 
     def check_shape(self, key: str, answer: Any) -> None:
-        """Fail if a reply lacks a key that it had in any release, or if the key's type has changed."""
+        """Fail if a reply lacks a key that it had in the latest release, or if the key's type has changed."""
         self.found["shapes"][key] = merge(self.found["shapes"].get(key), shape(answer))
         self._check("shapes", key, lambda frozen: differences(frozen, answer, key))
 
     def check_reply(self, server: str, path: str, reply: Reply, status: int) -> None:
-        """Fail if an HTTP response has an unexpected status, or its JSON is incompatible with any earlier release."""
+        """Fail if an HTTP response has an unexpected status, or its JSON is incompatible with the latest release."""
         assert reply.status == status, reply.body
         key = f"{server} {path.partition('?')[0]} {status}"
         is_json = "json" in reply.headers.get("content-type", "")
@@ -67,7 +70,7 @@ class Promises:
             if key not in areas.get(area, {}):
                 continue
             for name, what in problems_of(areas[area][key]):
-                if name not in self._may_go[release]:
+                if area in STORED or name not in self.may_go:
                     broken[f"{name}: {what}"].add(release.name)
         if broken:
             lines = [f"{problem} [{', '.join(sorted(releases))}]" for problem, releases in broken.items()]
@@ -75,15 +78,19 @@ class Promises:
 
 
 def _read_areas(release: Release, folder: Path, version: str) -> dict[str, Any]:
-    """Read a release's recorded interfaces, replacing its version number (as in image tags) with ``version``."""
+    """Read a release's recordings, replacing its version number (as in image tags) with ``version``."""
     own_version = re.compile(rf"(?<![\d.]){re.escape(release.reported_version)}(?!\.?\d)")
     files = (folder / release.name).glob("*.json")
     return {path.stem: json.loads(own_version.sub(version, path.read_text())) for path in files}
 
 
 def _read_may_go(path: Path) -> set[str]:
-    lines = path.read_text().splitlines() if path.exists() else []
-    return {line.partition("#")[0].strip() for line in lines} - {""}
+    return {line.partition("#")[0].strip() for line in path.read_text().splitlines()} - {""}
+
+
+def interfaces(folder: Path) -> list[Path]:
+    """Return everything in the folder of a release that is not stored data."""
+    return sorted(path for path in folder.iterdir() if path.name.partition(".")[0] not in STORED)
 
 
 def changed(prefix: str) -> Callable[[dict[str, Any], dict[str, Any]], Problems]:

@@ -1,23 +1,25 @@
 """Records the interfaces and disks of the newest release: ``PYTHONPATH=tests .venv/bin/python -m compat.record``.
 
-It never overwrites frozen data, and runs only if the working tree matches the release.
+It never overwrites frozen data, and runs only if the working tree matches the release. Afterwards it deletes the
+interfaces of the release before, and keeps its stored data.
 """
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from compat.promises import FROZEN, PROMISES
+from compat.promises import FROZEN, PROMISES, interfaces
 from compat.record_disks import record_disks
 from compat.shapes import with_documented_types
 from support.releases import RELEASES, ROOT, Release
 
 PRODUCT = ("operator", "charts", "manifests", "docs")
 """The folders that must match the release commit."""
-MAY_GO = "# What release {} offered and a later version may correct: one name per line, as a failed test prints it.\n"
+MAY_GO = "# What release {} offered and this version breaks: one name per line, as a failed test prints it, and why.\n"
 
 
 def refusal(release: Release, folder: Path) -> str:
@@ -54,6 +56,11 @@ def main() -> None:
     for area, content in found.items():
         (folder / f"{area}.json").write_text(json.dumps(content, indent=1, sort_keys=True) + "\n")
     (folder / "may_go.txt").write_text(MAY_GO.format(release))
+    for path in interfaces(FROZEN / RELEASES[-2].name):
+        if path.is_dir():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
     print(f"recorded release {release} in {folder.relative_to(ROOT)}")
 
 

@@ -1,4 +1,4 @@
-"""Commands keep the exit codes documented in each release."""
+"""Commands keep the exit codes documented in the latest release."""
 
 import os
 import shlex

@@ -32,30 +32,31 @@ def title(area: str, command: str) -> str:
 
 
 def commands(*, with_new: bool) -> list[Any]:
-    """Return the area and the name of the commands of all releases, and optionally of the current commands."""
+    """Return the area and the name of the commands of the latest release, and optionally of the current commands."""
     return [
         pytest.param(area, command, id=title(area, command))
         for area, (_, group) in PROGRAMS.items()
         for command in sorted({*PROMISES.known(area), *(dict(flags.walk(group)) if with_new else ())})
+        if command in dict(flags.walk(group)) or title(area, command) not in PROMISES.may_go
     ]
 
 
 @pytest.mark.parametrize(("area", "command"), commands(with_new=PROMISES.is_recording))
 def test_flags_and_arguments_of_each_command_are_backward_compatible(area: str, command: str) -> None:
     current, where = dict(flags.walk(PROGRAMS[area][1])), title(area, command)
-    assert command in current, f"{where} is gone"
+    assert command in current, f"{where}: is gone"
     PROMISES.check(area, command, flags.describe(current[command]), partial(flags.lost, where=where))
 
 
 @pytest.mark.parametrize(("area", "command"), commands(with_new=False))
-def test_command_accepts_all_flags_of_earlier_releases(
+def test_command_accepts_all_flags_of_the_latest_release(
     area: str, command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "empty.toml"
     file.touch()
     words = command.split()
     for flag, option in PROMISES.known(area)[command]["options"].items():
-        if (command, flag) != ("", "--version"):
+        if (command, flag) != ("", "--version") and f"{title(area, command)} {flag}" not in PROMISES.may_go:
             words += [flag, *sample(option, file)]
     code = main([*words, "--help"], group=PROGRAMS[area][1])
     printed = capsys.readouterr()

@@ -1,4 +1,4 @@
-"""Machine-readable command output keeps the keys and types that it had in each release."""
+"""Machine-readable command output keeps the keys and types that it had in the latest release."""
 
 import json
 import signal

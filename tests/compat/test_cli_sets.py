@@ -1,4 +1,4 @@
-"""Commands have the output and exit codes for keys and shards that they had in each release."""
+"""Commands have the output and exit codes for keys and shards that they had in the latest release."""
 
 import json
 from collections.abc import Iterator

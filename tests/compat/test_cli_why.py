@@ -1,4 +1,4 @@
-"""``leaderlease why`` has the keys, reasons and exit codes that it had in each release."""
+"""``leaderlease why`` has the keys, reasons and exit codes that it had in the latest release."""
 
 from pathlib import Path
 

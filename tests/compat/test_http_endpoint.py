@@ -1,4 +1,4 @@
-"""A Lease endpoint has the routes, codes, keys, files and metrics that it had in each release."""
+"""A Lease endpoint has the routes, codes, keys, files and metrics that it had in the latest release."""
 
 import contextlib
 import json

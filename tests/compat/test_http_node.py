@@ -1,4 +1,4 @@
-"""The HTTP port of a node has the routes, status codes, keys and metrics that it had in each release."""
+"""The HTTP port of a node has the routes, status codes, keys and metrics that it had in the latest release."""
 
 from collections.abc import Iterator
 

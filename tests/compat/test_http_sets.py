@@ -1,4 +1,4 @@
-"""Sidecars and nodes have the routes, events, files and metrics for keys and shards that they had in each release."""
+"""Sidecars and nodes keep the latest release's routes, events, files and metrics for keys and shards."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""A sidecar has the routes, events, files and metrics that it had in each release."""
+"""A sidecar has the routes, events, files and metrics that it had in the latest release."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""``leaderlease ui`` has the routes that it had in each release. The manual promises no keys below ``/api/``."""
+"""``leaderlease ui`` has the routes that it had in the latest release. The manual promises no keys below ``/api/``."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""Every annotation has the same effect on ``leaderlease inject`` as in each earlier release."""
+"""Every annotation has the same effect on ``leaderlease inject`` as in the latest release."""
 
 import itertools
 import json

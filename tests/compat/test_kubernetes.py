@@ -1,4 +1,4 @@
-"""Custom resources, chart values, alerts and the operator's names stay compatible with each release."""
+"""Custom resources, chart values, alerts and the operator's names stay compatible with the latest release."""
 
 import ast
 import json
@@ -42,11 +42,11 @@ def test_custom_resource_definitions_are_backward_compatible(folder: str, name: 
     PROMISES.check("definitions", name, described, schemas.definition_lost)
 
 
-def test_chart_accepts_the_values_file_of_each_release(schema: Any, values: Any) -> None:
+def test_chart_accepts_the_values_file_of_the_latest_release(schema: Any, values: Any) -> None:
     PROMISES.check("values", "values", values, lambda old, _: schemas.refusals(schema, old, "values"))
 
 
-def test_chart_schema_is_no_stricter_than_in_earlier_releases(schema: Any) -> None:
+def test_chart_schema_is_no_stricter_than_in_the_latest_release(schema: Any) -> None:
     PROMISES.check("values", "schema", schemas.describe_schema(schema), partial(schemas.narrowed, where="values"))
 
 
@@ -73,7 +73,7 @@ def test_documented_metrics_are_backward_compatible(part: str) -> None:
     PROMISES.check("metrics", f"documented {part}", found, metrics.lost)
 
 
-def test_labels_annotations_and_conditions_of_earlier_releases_still_exist() -> None:
+def test_labels_annotations_and_conditions_of_the_latest_release_still_exist() -> None:
     words = set()
     for path in (ROOT / "operator").rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):

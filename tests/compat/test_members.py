@@ -1,4 +1,4 @@
-"""Membership changes, compaction and recovery stay compatible with each release in the CLI, SDK and HTTP API."""
+"""Membership changes, compaction and recovery stay compatible with the latest release in the CLI, SDK and HTTP API."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""Nodes and clients report a lost majority in the same way as in each earlier release."""
+"""Nodes and clients report a lost majority in the same way as in the latest release."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -7,21 +7,19 @@ from typing import Any
 
 import pytest
 
-from compat.promises import FROZEN, Promises, changed
+from compat.promises import FROZEN, PROMISES, STORED, Promises, changed, interfaces
 from compat.record import refusal
 from support.prerequisites import require
 from support.releases import RELEASES, V0_1_0, V0_1_1
 
 
 def freeze(folder: Path, area: str, content: Any, *, may_go: str = "") -> Promises:
-    """Record the same data for two released versions, and return a ``Promises`` that checks version 0.2.0.
-
-    The exemptions in ``may_go`` apply only to the first version.
-    """
+    """Record an area as the recorder leaves it after two releases, and return a ``Promises`` that checks 0.2.0."""
     for release in (V0_1_0, V0_1_1):
         (folder / release.name).mkdir()
-        (folder / release.name / f"{area}.json").write_text(json.dumps(content))
-    (folder / V0_1_0.name / "may_go.txt").write_text(may_go)
+        if release == V0_1_1 or area in STORED:
+            (folder / release.name / f"{area}.json").write_text(json.dumps(content))
+    (folder / V0_1_1.name / "may_go.txt").write_text(may_go)
     return Promises([V0_1_0, V0_1_1], folder, version="0.2.0")
 
 
@@ -29,10 +27,16 @@ def test_compatibility_snapshots_match_the_list_of_released_versions() -> None:
     assert {path.parent.name for path in FROZEN.glob("*/disk.json")} == {release.name for release in RELEASES}
 
 
+def test_only_the_latest_release_has_recorded_interfaces() -> None:
+    # The recorder deletes those of the release before only after these tests.
+    expected = RELEASES[-2:] if PROMISES.is_recording else RELEASES[-1:]
+    assert tuple(release for release in RELEASES if interfaces(FROZEN / release.name)) == expected
+
+
 def test_compatibility_check_reports_removed_json_keys_and_changed_types(tmp_path: Path) -> None:
     promises = freeze(tmp_path, "shapes", {"get": {"keys": {"term": "int", "?note": "str"}}})
     promises.check_shape("get", {"term": 1, "new": True})
-    with pytest.raises(AssertionError, match=r"get\.term: is gone \[0\.1\.0, 0\.1\.1\]"):
+    with pytest.raises(AssertionError, match=r"get\.term: is gone \[0\.1\.1\]"):
         promises.check_shape("get", {"note": ""})
     with pytest.raises(AssertionError, match=r"get\.term: is str now"):
         promises.check_shape("get", {"term": "1"})
@@ -44,10 +48,17 @@ def test_compatibility_check_fails_for_a_key_that_is_not_in_any_snapshot(tmp_pat
         freeze(tmp_path, "shapes", {}).check_shape("get", {})
 
 
-def test_compatibility_exemption_applies_only_to_the_version_that_lists_it(tmp_path: Path) -> None:
-    promises = freeze(tmp_path, "values", {"defaults": {"size": 1}}, may_go="# Wrong.\nsize  # too small\n")
-    with pytest.raises(AssertionError, match=r"^size: is 2 now, not 1 \[0\.1\.1\]$"):
-        promises.check("values", "defaults", {"size": 2}, changed(""))
+def test_one_line_allows_a_break_of_one_name(tmp_path: Path) -> None:
+    promises = freeze(tmp_path, "values", {"defaults": {"size": 1, "port": 1}}, may_go="# Why.\nsize  # too small\n")
+    promises.check("values", "defaults", {"size": 2, "port": 1}, changed(""))
+    with pytest.raises(AssertionError, match=r"^port: is 2 now, not 1 \[0\.1\.1\]$"):
+        promises.check("values", "defaults", {"size": 2, "port": 2}, changed(""))
+
+
+def test_no_line_allows_a_break_of_the_stored_data_of_any_release(tmp_path: Path) -> None:
+    promises = freeze(tmp_path, "keys", {"stored names": {"a b": "a_b"}}, may_go="a b\n")
+    with pytest.raises(AssertionError, match=r"^a b: is 'a-b' now, not 'a_b' \[0\.1\.0, 0\.1\.1\]$"):
+        promises.check("keys", "stored names", {"a b": "a-b"}, changed(""))
 
 
 def test_compatibility_check_allows_a_new_image_tag_but_not_a_new_image_name(tmp_path: Path) -> None:

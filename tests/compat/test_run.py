@@ -1,4 +1,4 @@
-"""``leaderlease run`` gives its command the same environment variables and status file as in earlier versions."""
+"""``leaderlease run`` gives its command the same environment variables and status file as in the latest release."""
 
 import json
 from typing import Any

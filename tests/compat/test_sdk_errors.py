@@ -1,4 +1,4 @@
-"""The SDK's errors have the classes, causes and fields that they had in each release."""
+"""The SDK's errors have the classes, causes and fields that they had in the latest release."""
 
 from collections.abc import Iterator
 from typing import Any

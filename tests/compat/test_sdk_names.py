@@ -31,7 +31,9 @@ def public_names() -> list[str]:
 @pytest.mark.parametrize("path", public_names())
 def test_public_classes_and_functions_are_backward_compatible(path: str) -> None:
     prefix, _, name = path.rpartition(".")
-    assert hasattr(PUBLIC[prefix], name), f"{path} is gone"
+    if not hasattr(PUBLIC[prefix], name):
+        assert path in PROMISES.may_go, f"{path}: is gone"
+        return
     described = sdk.describe(name if prefix in MODULES else path, getattr(PUBLIC[prefix], name))
     PROMISES.check("sdk", path, described, partial(sdk.lost, where=path))
 
