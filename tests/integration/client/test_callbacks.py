@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import logging
 import threading
 import types
 import uuid
@@ -97,18 +96,13 @@ def test_h23_decorated_function_cannot_return_code_that_runs_after_the_release(
     until("the lease is released", lambda: client.get(name).state == "vacant")
 
 
-def test_decorated_function_may_return_a_generator_of_its_own_with_one_warning(
-    client: Any, name: str, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_decorated_function_cannot_return_a_generator_of_its_own(client: Any, name: str) -> None:
     @client.lead(name, "alice")
     def states() -> Iterator[str]:
-        fetched = [client.get(name)]
-        return (info.state for info in fetched)
+        return (client.get(one).state for one in [name])
 
-    assert [*states(), *states()] == ["held", "held"]
-    logging.getLogger("leaderlease.lease").warning("the end")
-    until("all is logged", lambda: "the end" in caplog.text)
-    assert caplog.text.count("<genexpr>") == 1
+    with pytest.raises(ConfigError, match=r"genexpr.*list\(\)"):
+        states()
 
 
 def test_wrapper_that_runs_the_code_itself_is_decorated(client: Any, name: str) -> None:

@@ -46,7 +46,7 @@ MUTANTS = (
            "callbacks.check_blocking(function=function)", "pass",
            ("test_h23_blocking_client_refuses_a_function_whose_call_runs_nothing",)),
     Mutant("the blocking lead returns code that runs after the release", "H23", "Lead.__call__.leading",
-           'callbacks.finished("function", result)', "result",
+           'callbacks.finished("function", function(*arguments, **options))', "function(*arguments, **options)",
            ("test_h23_decorated_function_cannot_return_code_that_runs_after_the_release",)),
     Mutant("an interrupted block releases within the allowed time", "H23", "Allowance.decide",
            "or left_s == 0", "or True",
