@@ -115,10 +115,11 @@ class CheckWatchdog:
                     self._hang_up()
                     raise ChildProcessError("the health check process exited or could not be started")
                 fields = data.decode().split("\0")
-                if fields != ["late"]:
+                if fields == ["late"]:
+                    late = fields
+                elif fields[0] not in ("refused", "survives"):
                     self._is_busy = False
                     return late or fields
-                late = fields
 
     async def _receive(self, sock: socket.socket) -> bytes:
         """Return the watchdog's next message. Unlike with ``sock_recv``, cancellation never loses a message."""

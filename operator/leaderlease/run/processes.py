@@ -10,6 +10,7 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from leaderlease.errors import ConfigError
 
@@ -18,6 +19,18 @@ CHILDREN = "children"
 """The file that lists a thread's children. Kernels without CONFIG_PROC_CHILDREN, as in some small VMs, lack it."""
 WATCHDOG_NAME = "ll-guard"
 """The name of the watchdog process, as ``ps`` shows it."""
+
+
+class Sweep(NamedTuple):
+    """The result of one attempt to kill all descendants of a process.
+
+    Attributes:
+        has_killed: Whether any process got the signal.
+        survivor: The PID of a running process that this process may not kill, or 0. It belongs to another user.
+    """
+
+    has_killed: bool
+    survivor: int
 
 
 def has_proc() -> bool:
@@ -53,9 +66,29 @@ def name_and_parent(pid: int) -> tuple[str, int]:
     return head.partition("(")[2], int(tail.split()[1])
 
 
-def kill_below(pid: int) -> list[int]:
-    """Send SIGKILL to all descendants of a process, and return the PIDs that were signalled successfully."""
-    return [found for found in list(_find_descendants(pid, _find())) if _kill(found)]
+def kill_below(pid: int) -> Sweep:
+    """Send SIGKILL to all descendants of a process."""
+    spared = []
+    has_killed = False
+    for found in list(_find_descendants(pid, _find())):
+        try:
+            os.kill(found, signal.SIGKILL)
+        except ProcessLookupError:
+            continue
+        except PermissionError:
+            spared.append(found)
+        else:
+            has_killed = True
+    return Sweep(has_killed, next(filter(is_running, spared), 0))
+
+
+def is_running(pid: int) -> bool:
+    """Return whether a process still has a thread. The kernel refuses signals for another user's zombie, too."""
+    try:
+        status = (PROC / f"{pid}/status").read_text(errors="replace")
+    except OSError:
+        return _exists(pid)  # The mount option hidepid hides the processes of other users.
+    return "\nState:\tZ" not in status or "\nThreads:\t1\n" not in status
 
 
 def _find_descendants(pid: int, find: Callable[[int], list[int]]) -> Iterator[int]:
@@ -66,10 +99,11 @@ def _find_descendants(pid: int, find: Callable[[int], list[int]]) -> Iterator[in
         parents += found
 
 
-def _kill(pid: int) -> bool:
+def _exists(pid: int) -> bool:
     try:
-        os.kill(pid, signal.SIGKILL)
-    except (ProcessLookupError, PermissionError):
+        with contextlib.suppress(PermissionError):
+            os.kill(pid, 0)
+    except ProcessLookupError:
         return False
     return True
 

@@ -3,7 +3,8 @@
 - A deadline applies until it is replaced. The watchdog can kill CMD in time even if the wrapper is blocked, paused or
   dead.
 - No process that CMD started outlives CMD, the lease or the wrapper.
-- CMD's exit is reported only when none of its processes remains, so the release always comes later.
+- CMD's exit is reported only when none of its processes remains, so the release always comes later. A process that
+  the watchdog may not kill is reported first, and then nobody releases the lease.
 - The watchdog contacts no node while any process of CMD remains, so no connection can delay a signal.
 
 All times are CLOCK_BOOTTIME milliseconds: they are comparable across the processes of a machine, and keep advancing
@@ -27,10 +28,12 @@ from typing import Final, NoReturn
 from leaderlease.errors import ConfigError
 from leaderlease.run.deadlines import Deadlines
 from leaderlease.run.messages import MESSAGE_BYTES_MAX, boot_ms
-from leaderlease.run.processes import WATCHDOG_NAME, check_proc, children, kill_below
+from leaderlease.run.processes import WATCHDOG_NAME, check_proc, children, is_running, kill_below
 
 REAP_POLL_S: Final = 0.002
 """Polling interval while waiting for processes to exit after SIGKILL."""
+SURVIVOR_POLL_MS: Final = 50
+"""Polling interval while waiting for a process that the watchdog may not kill."""
 END_TIMEOUT_S: Final = 5.0
 """How long the watchdog and its descendants may take to exit before the wrapper kills them."""
 IGNORED: Final = (
@@ -91,6 +94,8 @@ class WatchdogProcess:
 
     The watchdog sends ``failed errno``, ``late`` and ``exited code``. A ``late`` message means that a deadline has
     passed according to the watchdog's clock. The exit code is negative if CMD was killed by a signal.
+
+    It also sends ``refused n`` if it may not send signal n to CMD, and ``survives pid`` if it may not kill a process.
     """
 
     def __init__(self, sock: socket.socket, pid: int) -> None:
@@ -116,22 +121,29 @@ class WatchdogProcess:
             return None
         return data.decode(errors="surrogateescape").split("\0") if data else None
 
-    def kill_command(self) -> None:
-        """Send SIGKILL to all of the watchdog's descendants. Used when the watchdog has missed its deadline."""
-        if self.pid:
-            kill_below(self.pid)
+    def kill_command(self) -> int:
+        """Send SIGKILL to all of the watchdog's descendants. Used when the watchdog has missed its deadline.
 
-    def kill(self) -> None:
-        """Kill the watchdog and all of CMD's processes, which this process inherits when the watchdog dies."""
+        Returns: The PID of a process that may not be killed, or 0.
+        """
+        return kill_below(self.pid).survivor if self.pid else 0
+
+    def kill(self) -> int:
+        """Kill the watchdog and all of CMD's processes, which this process inherits when the watchdog dies.
+
+        Returns: The PID of a process that may not be killed, or 0.
+        """
+        survivor = 0
         give_up_at = time.monotonic() + END_TIMEOUT_S
-        while self.pid and time.monotonic() < give_up_at:
-            kill_below(os.getpid())
+        while self.pid and not survivor and time.monotonic() < give_up_at:
+            survivor = kill_below(os.getpid()).survivor
             try:
                 if os.waitpid(-1, os.WNOHANG) == (0, 0):
                     time.sleep(REAP_POLL_S)
             except ChildProcessError:
                 break
         self.pid = 0
+        return survivor
 
     def reap_others(self) -> None:
         """Reap adopted child processes that have exited, without a potentially slow scan of ``/proc``."""
@@ -188,7 +200,7 @@ def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> Watch
             gc.disable()
             mine.close()
             will = _Watchdog(theirs, argv).serve()
-            if will and on_death is not None and _has_reaped_all():
+            if will and on_death is not None:
                 on_death(will)
             code = 0
         finally:
@@ -207,19 +219,6 @@ def serve_checks(argv: Sequence[str]) -> None:
     watchdog.serve()
 
 
-def _has_reaped_all() -> bool:
-    """Reap exited children, and return whether the watchdog has no children left.
-
-    Children can remain if they belong to another user and the watchdog lacks permission to kill them.
-    """
-    try:
-        while os.waitpid(-1, os.WNOHANG) != (0, 0):
-            pass
-    except ChildProcessError:
-        return True
-    return False
-
-
 class _Watchdog:
     def __init__(self, sock: socket.socket, argv: Sequence[str]) -> None:
         self._socket = sock
@@ -231,6 +230,7 @@ class _Watchdog:
         self._report = -1
         self._pending: list[int] = []
         self._will: list[str] = []
+        self._has_survivor = False
         self._deadlines = Deadlines(math.inf, math.inf)
         self._wrapper_group = os.getpgrp()
         self._terminal = self._foreground_terminal()
@@ -256,7 +256,8 @@ class _Watchdog:
     def serve(self) -> list[str]:
         """Handle messages and enforce deadlines until the wrapper exits.
 
-        Return the fields of the wrapper's last ``will`` message, which describes the lease to release.
+        Return the fields of the wrapper's last ``will`` message, which describes the lease to release. Return none if a
+        process could not be killed.
         """
         if self._timer < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
@@ -265,7 +266,7 @@ class _Watchdog:
                 pass
         finally:
             self._end_all()
-        return self._will
+        return [] if self._has_survivor else self._will
 
     def _handle_ready(self, ready: set[int]) -> bool:
         # Check the clock first, so that deadlines that passed during a pause take effect at once.
@@ -421,11 +422,16 @@ class _Watchdog:
                 os.waitpid(pid, os.WNOHANG)
 
     def _signal(self, number: int) -> None:
-        with contextlib.suppress(ProcessLookupError, PermissionError):
+        try:
             if number in FOR_CMD_ALONE:
                 os.kill(self._child, number)
             else:
                 os.killpg(self._child, number)
+        except ProcessLookupError:
+            pass
+        except PermissionError:
+            if number not in (signal.SIGKILL, signal.SIGCONT) and is_running(self._child):
+                self._send_message("refused", int(number))
 
     def _forward_signal(self, number: int) -> None:
         """Send a signal to CMD, or queue the signal if the child has not called exec yet and would ignore it."""
@@ -447,19 +453,38 @@ class _Watchdog:
         self._signal(signal.SIGKILL)
         with contextlib.suppress(ChildProcessError):
             while True:
-                killable = kill_below(self._pid)
                 while (ended := os.waitpid(-1, os.WNOHANG)) != (0, 0):
                     if ended[0] == self._child:
                         code = os.waitstatus_to_exitcode(ended[1])
-                if code is not None and not killable:
-                    # The remaining processes belong to another user, and the watchdog may not kill them.
+                sweep = kill_below(self._pid)
+                if not sweep.survivor:
+                    time.sleep(REAP_POLL_S)
+                    continue
+                self._report_survivor(sweep.survivor)
+                # A health check still gets its exit code.
+                if (code is not None and not sweep.has_killed) or self._hangs_up_within(SURVIVOR_POLL_MS):
                     break
-                time.sleep(REAP_POLL_S)
         self._child = 0
         if self._report >= 0:
             self._close_report()
         self._take_terminal()
         self._send_message("exited", -signal.SIGKILL if code is None else code)
+
+    def _report_survivor(self, pid: int) -> None:
+        if self._has_survivor:
+            return
+        self._has_survivor = True
+        self._send_message("survives", pid)
+        if os.getppid() == self._wrapper:
+            # Only the wrapper's exit can end the process now, and a stopped wrapper would not exit.
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self._wrapper, signal.SIGCONT)
+
+    def _hangs_up_within(self, timeout_ms: int) -> bool:
+        """Wait until the wrapper closes the connection, and return whether it has."""
+        poll = select.poll()
+        poll.register(self._socket, select.POLLHUP)
+        return bool(poll.poll(timeout_ms))
 
     # --- the terminal ----------------------------------------------------------------------------------------
 

@@ -21,10 +21,13 @@ from support.wrappers import Runs, children, descendants, end, is_alive, next_li
 FLAG = "--release-on-death"
 HOUR = ("--duration", "1h")
 MAY_NOT_KILL_DAEMONS = """
-import sys
+import os, signal, sys
 from leaderlease.cli import main
-from leaderlease.run import processes
-processes._kill = lambda pid: False
+def kill(pid, number, kill=os.kill):
+    if number == signal.SIGKILL:
+        raise PermissionError
+    kill(pid, number)
+os.kill = kill
 sys.exit(main(sys.argv[1:]))
 """
 

@@ -58,12 +58,14 @@ class Run(WatchdogProcess):
     def send(self, *fields: object) -> None:
         self.orders.append(fields)
 
-    def kill_command(self) -> None:
+    def kill_command(self) -> int:
         self.kills["command"].append(clock().boot_ms)
+        return 0
 
-    def kill(self) -> None:
+    def kill(self) -> int:
         self.kills["watchdog"].append(clock().boot_ms)
         self.watchdog.close()
+        return 0
 
     def reap_others(self) -> None:
         """Do nothing, so that the test process's own children are not reaped."""
