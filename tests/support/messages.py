@@ -56,6 +56,7 @@ OTHER_TASK: Final = "enter the block in the task that does the work"
 
 # Messages of the sidecar and of `leaderlease run`.
 STATE_IN_USE: Final = "in use by another sidecar"
+AWAITS_LOCK_FILE: Final = "while the application holds the lock file"
 CAMPAIGNS_END: Final = "no more campaigns"
 LEFT_TO_EXPIRE: Final = "will expire instead of being released"
 STILL_GUARDED: Final = "a majority still guards it"

@@ -8,6 +8,8 @@ from e2e.harness import kube
 from e2e.harness.work import COMMAND, SERVICE, WITH_LOCK, Caller, Job, Work
 
 JOB_S = 10
+LONG_JOB_S = 60
+"""A job that begins with the first pod is still running when a rollout deletes that pod."""
 WATCHED_MS = 1_500
 """The sidecar looks for the port and the lock five times a second."""
 FAILING = {"drain": "tcp:8080", "health-http": "8080/healthz", "health-period-seconds": "0.5"}
@@ -41,6 +43,24 @@ def test_successor_starts_only_after_deleted_leader_finishes_its_job(
     if "drain" in annotations:
         # After a failed health check, the sidecar stops reporting leadership but keeps renewing.
         assert last.led_to_the_end is ("health-http" not in annotations)
+
+
+@pytest.mark.slow
+def test_rollout_starts_the_next_leader_only_after_the_job_of_an_application_that_holds_the_lock_file(
+    work: Work,
+) -> None:
+    """The job outlasts its deadline by far, and the pod has no ``drain``, so the operator asks it to step down."""
+    work.declare()
+    template = work.template({"JOB_S": LONG_JOB_S, "NEED_S": 1}, command=WITH_LOCK)
+    template["spec"]["terminationGracePeriodSeconds"] = 2 * LONG_JOB_S
+    work.apply(template)
+    job = work.next_job(since_ms=1)
+    work.wait_ready(2)
+    work.kubectl("rollout", "restart", "deployment/app")
+    after = work.next_job(after=job)
+    last = kube.until("the job ends", lambda: [one for one in work.jobs() if one.uid == job.uid and one.ended_ms])[-1]
+    assert all(0 < one.ended_ms <= after.began_ms for one in work.jobs() if one.uid == job.uid)
+    assert not last.led_to_the_end
 
 
 def test_lease_and_traffic_move_to_another_pod_when_the_application_is_killed(work: Work) -> None:

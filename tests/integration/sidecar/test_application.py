@@ -361,6 +361,25 @@ def test_draining_sidecar_keeps_the_lease_while_the_application_holds_the_lock_f
     assert _holder(nodes, "graceful") == "pod-a"
 
 
+def test_h23_deleted_pod_hands_over_only_when_the_application_frees_the_lock_file(
+    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
+) -> None:
+    lock = tmp_path / "app.lock"
+    options = ("--lock-file", str(lock), "--max-remaining", "0.5", "--step-down-grace", "0")
+    first, second = _pair(sidecars, "deleted-pod", *options)
+    application = applications().start(lock)
+    _has_recorded(first, "is_locked")
+    (first.state / FILE_TERMINATING).touch()
+    until("the sidecar has seen the hook", lambda: said.AWAITS_LOCK_FILE in first.output)
+    assert first.ask("POST", "/v1/leases/deleted-pod/step-down").status == 202
+    over_s = time.monotonic() + 1
+    until("the last deadline is over", lambda: time.monotonic() > over_s)
+    assert _holder(nodes, "deleted-pod") == "pod-a"
+    application.kill()
+    second.until_leader()
+    assert first.output.count(said.AWAITS_LOCK_FILE) == 1
+
+
 def test_sidecar_does_not_release_lease_on_sigterm_while_lock_file_is_held(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:

@@ -354,6 +354,21 @@ async def test_p17_terminating_pod_keeps_its_shards_but_does_not_take_a_released
     assert await pod.held() == ALL - {"0"}
 
 
+async def test_p7_deleted_pod_keeps_its_shards_while_the_lock_file_is_held(pod: Pod) -> None:
+    await pod.sidecar._on_lock_change(is_held=True)
+    terms = pod.mine()
+    await pod.admin.step_down(f"{NAME}/0", "")
+    await asyncio.sleep(SETTLE_S)
+    (pod.directory / "terminating").touch()
+    await pod.admin.step_down(f"{NAME}/1", "")
+    await asyncio.sleep(2 * DURATION_S)
+    assert (pod.mine().keys(), await pod.held()) == ({2, 3}, ALL)
+    assert await pod.release(0, terms[0]) == 200
+    await pod.sidecar._on_lock_change(is_held=False)
+    await asyncio.sleep(SETTLE_S)
+    assert not await pod.held()
+
+
 async def test_p17_application_that_stops_before_the_hook_has_run_does_not_get_its_shards_back(pod: Pod) -> None:
     for shard, term in pod.mine().items():
         assert await pod.release(shard, term) == 200

@@ -3,6 +3,7 @@
 Times are readings of CLOCK_BOOTTIME in milliseconds.
 
 - Unless the caller releases a lock, it is kept until the last promise has ended, or the application provably has.
+- Once the ``preStop`` hook has run, no timer releases a lock while the application holds the lock file.
 - A failed health check, a request to step down and a loss only stop further promises.
 - Proof covers only the promises made before it, because a later one may have gone to a restarted application.
 - SIGTERM, a closed port and the ``--drain`` check prove nothing. A server closes its port first, and then finishes its
@@ -42,8 +43,13 @@ class Promise(Struct, frozen=True, kw_only=True):
 
     @property
     def due_ms(self) -> float:
-        """When the lock is released, unless the holder refreshes or releases it first."""
+        """When the promise ends, unless the holder refreshes it first."""
         return min(self.until_ms, self.ended_by_ms)
+
+
+def release_at_ms(promise: Promise, *, has_hook_run: bool, is_file_locked: bool) -> float:
+    """Return when to release the lock if nothing else happens, or infinity if that takes proof."""
+    return math.inf if has_hook_run and is_file_locked else promise.due_ms
 
 
 def extend(promise: Promise, *, now_ms: float, remaining_ms: int, is_asked_to_step_down: bool) -> Promise:

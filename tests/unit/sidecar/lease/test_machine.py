@@ -31,6 +31,7 @@ HEALTHY, UNHEALTHY = events.HealthChanged(True, ""), events.HealthChanged(False,
 WORK_ENDED, EXITS = events.WorkEnded(""), events.ExitStarted(True)
 DRAINS, SIGTERM = events.TerminationStarted(has_drain=True), events.TerminationStarted(has_drain=False)
 STOPS_LAST = events.TerminationStarted(has_drain=False, is_last=True)
+HOOK = events.StopHookRan()
 ROWS = {
     "step-down, unhealthy": (TIMED, [STEP_DOWN, UNHEALTHY], {}),
     "port closes": (TIMED, [PORT_CLOSES], {}),
@@ -291,6 +292,40 @@ def test_terminating_sidecar_that_will_get_proof_keeps_leading(
 ) -> None:
     state, effects = _after(_in_phase("LEADING", TIMED, seen), event)
     assert (state.phase.name, machine.due_ms(state), effects) == ("LEADING", math.inf, [])
+
+
+@pytest.mark.parametrize(
+    "happened",
+    [
+        [LOCK_TAKEN, HOOK, STEP_DOWN],
+        [LOCK_TAKEN, STEP_DOWN, HOOK],
+        [STEP_DOWN, HOOK, LOCK_TAKEN],
+        [LOCK_TAKEN, HOOK, UNHEALTHY],
+        [LOCK_TAKEN, HOOK, PORT_CLOSES],
+    ],
+)
+@pytest.mark.parametrize("term", [TIMED, DELAYED])
+def test_h23_after_the_stop_hook_only_proof_releases_while_the_lock_file_is_held(
+    term: Term, happened: list[events.Event]
+) -> None:
+    """The record makes a restarted sidecar wait too."""
+    state, effects = _after(_in_phase("LEADING", term, (PORT_OPENS,)), *happened)
+    assert [effect for effect in effects if isinstance(effect, MarkReleased)][-1] == MarkReleased(math.inf)
+    state, effects = _after(state, events.TimePassed(), now_ms=1e9)
+    assert (state.phase.name, effects) == ("STOPPING", [])
+    assert _outcome(state, WORK_ENDED) == "release"
+    assert _outcome(state, LOCK_FREED) == ("expire" if term.has_lock_delay else "release")
+
+
+def test_h23_lost_lease_is_not_released_after_the_stop_hook_while_the_lock_file_is_held() -> None:
+    state, _ = _after(_in_phase("LEADING"), HOOK, LOST, remaining_max_ms=3_000)
+    assert (state.phase.name, machine.due_ms(state)) == ("ABANDONED", math.inf)
+
+
+@pytest.mark.parametrize("seen", [HOOK, LOCK_TAKEN])
+def test_stop_hook_or_lock_file_alone_changes_no_handover(seen: events.Event) -> None:
+    state, effects = _after(_in_phase("LEADING", TIMED, ()), seen, STEP_DOWN)
+    assert (machine.due_ms(state), effects[-2]) == (10_000, MarkReleased(9_000))
 
 
 def test_term_that_is_resumed_after_sigterm_is_not_reported() -> None:
