@@ -200,7 +200,9 @@ paths:
               properties:
                 name:
                   type: string
-                  description: The key is any text of 1 to 512 bytes, without control characters or outer white space.
+                  description: >-
+                    The key is any text of 1 to 512 bytes, without control characters or outer white space. A set that
+                    has the name of one of the sidecar's namespaces takes only `namespace/set/key`.
                   examples: [jobs/report-42, shop/jobs/ann@example.org]
                 wait:
                   type: [string, number, "null"]

@@ -34,14 +34,3 @@ def shortened_reason(reason: str) -> str:
         return reason
     head = reason[: REASON_CHARS_MAX // 4] + "..."
     return head + reason[len(head) - REASON_CHARS_MAX :]
-
-
-def about_ambiguous_keys(name: str) -> str:
-    """Return the warning for the set of keys ``namespace/set``, if ``set`` is also a namespace of the sidecar.
-
-    Programs may rely on either reading of such a name, so the sidecar can refuse neither.
-    """
-    return (
-        f"send keys as {name}/KEY: the set has the name of a namespace, so the sidecar can read a shorter name as "
-        "another key or lease"
-    )

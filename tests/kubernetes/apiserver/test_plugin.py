@@ -128,17 +128,9 @@ def test_name_without_a_namespace_is_a_key_only_if_there_is_such_a_set(
     api.request("DELETE", f"{API}/namespaces/{namespace}/leaderleases")
 
 
-def test_name_that_could_be_a_key_of_a_set_with_the_name_of_the_namespace_gets_a_warning(
-    api: ApiServer, plugin: Cli, namespace: str
-) -> None:
-    name, advice = f"{namespace}/{namespace}/2027.csv", f"{namespace}/{namespace}/KEY"
-    assert advice not in plugin("why", name, "-n", namespace).err
-    body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderLease", "metadata": {"name": namespace}}
-    api.apply({**body, "spec": {"keys": True}}, f"{API}/namespaces/{namespace}/leaderleases")
-    ran = plugin("why", name, "-n", namespace, "-o", "json")
-    assert (json.loads(ran.out)["name"], ran.err.count(advice)) == (name, 1)
-    assert advice not in plugin("why", name).err
-    api.request("DELETE", f"{API}/namespaces/{namespace}/leaderleases")
+def test_name_that_begins_with_the_chosen_namespace_is_a_full_name(plugin: Cli, namespace: str) -> None:
+    name = f"{namespace}/{namespace}/2027.csv"
+    assert json.loads(plugin("why", name, "-n", namespace, "-o", "json").out)["name"] == name
 
 
 async def test_namespace_is_that_of_the_context(kubeconfig: Path) -> None:

@@ -145,29 +145,29 @@ def test_any_text_is_the_same_lock_over_http_and_in_the_sdk(nodes: LocalQuorum, 
     refused(verify(sidecar, "unknown/a", 1), 404)
 
 
-def test_set_with_the_name_of_a_namespace_keeps_its_keys(nodes: LocalQuorum, sidecars: Sidecars, jobs: str) -> None:
+def test_set_with_the_name_of_its_namespace_takes_only_full_names(
+    nodes: LocalQuorum, sidecars: Sidecars, jobs: str
+) -> None:
     declare(nodes, "test")
     sidecar = start(sidecars, jobs, "--locks", "test")
-    for name, meant in ((f"test/{jobs}", f"test/{jobs}"), (f"test/{jobs}/a", f"{jobs}/a"), ("test/a/b", "test/a/b")):
-        assert lock(sidecar, name, wait="30s").status == 200
-        assert is_held(nodes, meant)
+    for name in ("test/report-42", "test/a/b", f"test/{jobs}"):
+        refused(lock(sidecar, name), 400, (repr(name), "test/test/KEY"))
+    refused(verify(sidecar, "test/report-42", 1), 400, "test/test/KEY")
+    refused(verify(sidecar, "test", 1), 404, "test/test/KEY/verify")
+    for name in ("test/test/2027.csv", "test/test/test/2027.csv", f"test/{jobs}/a"):
+        term = lock(sidecar, name, wait="30s").json["term"]
+        assert is_held(nodes, name.removeprefix("test/"))
+        assert verify(sidecar, name, term).status == 200
+    assert lock(sidecar, f"{jobs}/b", wait="30s").status == 200
 
 
-def test_set_with_the_name_of_its_namespace_gets_one_warning(nodes: LocalQuorum, sidecars: Sidecars, jobs: str) -> None:
-    declare(nodes, "test")
-    sidecar = start(sidecars, jobs, "--locks", "test")
-    for name, meant in (("test/test/2027.csv", "test/2027.csv"), ("test/test/test/2027.csv", "test/test/2027.csv")):
-        assert lock(sidecar, name, wait="30s").status == 200
-        assert is_held(nodes, meant)
-    terminate(sidecar)
-    assert re.findall(r" W .* (\S+)/KEY", sidecar.output) == ["test/test"]
-
-
-def test_only_a_set_of_keys_with_the_name_of_a_namespace_in_use_gets_a_warning(sidecars: Sidecars) -> None:
-    options = ("--locks", "shop", "--locks", "other", "--lease", "shop/web", "--shards", "test")
-    sidecar = sidecars.start("pod", "single", *options)
-    terminate(sidecar)
-    assert re.findall(r" W .* (\S+)/KEY", sidecar.output) == ["test/shop"]
+def test_set_of_keys_with_the_name_of_another_namespace_of_the_sidecar_takes_only_full_names(
+    sidecars: Sidecars,
+) -> None:
+    sidecar = sidecars.start("pod", "single", "--locks", "shop", "--lease", "shop/web", "--shards", "test")
+    refused(lock(sidecar, "shop/a"), 400, "test/shop/KEY")
+    assert verify(sidecar, "shop/web", 99).json["lease"] == "shop/web"
+    assert verify(sidecar, "test/0", 99).json["lease"] == "test/test/0"
 
 
 def test_bad_requests_for_locks_are_refused(sidecars: Sidecars, jobs: str) -> None:

@@ -130,16 +130,6 @@ def test_existing_set_needs_no_annotation_but_a_wrong_one_is_refused(targets: Ta
         refused(error.value, "invalid", (repr(name), f"leaderlease.dev/{right}", "leaderlease.dev/shards"))
 
 
-def test_sidecar_is_warned_about_a_set_of_keys_with_the_name_of_its_namespace(targets: Targets) -> None:
-    (before_it_exists,) = find(targets, "shop", locks="shop").warnings
-    assert "shop/shop/KEY" in before_it_exists
-    assert find(targets, "shop").warnings == find(targets, "shop", shards="shop").warnings == ()
-    assert find(targets, "jobs", locks="jobs").warnings == ()
-    put(targets.cache, LEADER_LEASE, "shop", "shop", keys=True)
-    assert find(targets, "shop").warnings == (before_it_exists,)
-    assert find(targets, "shop", sidecar="false").warnings == ()
-
-
 def test_quorum_is_asked_only_about_names_that_may_be_sets_or_have_no_leaderlease(targets: Targets) -> None:
     put(targets.cache, LEADER_LEASE, "queues", "shop", shards=4)
     put(targets.cache, LEADER_LEASE, "former", "shop")
