@@ -101,7 +101,7 @@ def test_decorated_function_cannot_return_a_generator_of_its_own(client: Any, na
     def states() -> Iterator[str]:
         return (client.get(one).state for one in [name])
 
-    with pytest.raises(ConfigError, match=r"genexpr.*list\(\)"):
+    with pytest.raises(ConfigError, match=r"generator.*list\(\)"):
         states()
 
 
