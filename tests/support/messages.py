@@ -57,6 +57,7 @@ OTHER_TASK: Final = "enter the block in the task that does the work"
 # Messages of the sidecar and of `leaderlease run`.
 STATE_IN_USE: Final = "in use by another sidecar"
 AWAITS_LOCK_FILE: Final = "while the application holds the lock file"
+DRAIN_USELESS: Final = "--drain cannot show"
 CAMPAIGNS_END: Final = "no more campaigns"
 LEFT_TO_EXPIRE: Final = "will expire instead of being released"
 STILL_GUARDED: Final = "a majority still guards it"
@@ -116,7 +117,7 @@ OF_COMMANDS: Final = {
     "node inspect /nonexistent": "/nonexistent contains no LeaderLease data: specify the data directory of a node",
     "sidecar": "--lease: specify at least one lease, for example --lease billing --namespace shop",
     "sidecar --lease a --drain health": "--drain: 'health' requires --health, because draining waits until the "
-    "health check fails",
+    "port of that check closes",
     "run --lease shop/billing -- no-such-command": "'no-such-command': command not found in PATH",
 }
 """The expected error message for each ``leaderlease`` command line. Nothing listens at ``{endpoint}``."""

@@ -155,7 +155,7 @@ DRAIN: Final = Setting(
     default="none",
     allowed=None,
     summary="How the sidecar detects after SIGTERM that the application has ended: none (only the lock file shows "
-    "it), health (its check fails), or tcp://host:port (its port closes).",
+    "it), tcp://host:port (this port closes), or health (the port of --health closes).",
 )
 DRAIN_TIMEOUT: Final = Setting(
     name="drain-timeout",

@@ -128,9 +128,10 @@ def test_draining_sidecar_keeps_lease_until_application_port_closes(sidecars: Si
     assert first.process is not None
     first.process.terminate()
     until("the signal has arrived", lambda: said.CAMPAIGNS_END in first.log.read_text())
-    # The sidecar probes the application ten times per second.
+    # The sidecar connects once at its start, and then ten times per second.
     app.settimeout(PATIENCE_S)
-    app.accept()[0].close()
+    for _ in range(2):
+        app.accept()[0].close()
     assert first.is_leader()
     assert not second.is_leader()
     app.close()

@@ -116,7 +116,8 @@ def test_sidecar_renews_lease_and_exits_while_checks_of_port_and_lock_file_hang(
 def test_h23_lease_is_not_released_on_shutdown_while_leader_file_still_reports_leadership(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
 ) -> None:
-    sidecar = _lead(sidecars, "exit", *LONG, "--drain", f"tcp://127.0.0.1:{free_ports(1)[0]}")
+    with contextlib.closing(Application().start()) as application:
+        sidecar = _lead(sidecars, "exit", *LONG, "--drain", f"tcp://127.0.0.1:{application.port}")
     hang(_file(sidecar))
     assert sidecar.stop() == 0
     assert json.loads(sidecar.file.read_text())["is_leader"]

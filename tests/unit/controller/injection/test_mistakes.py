@@ -8,10 +8,9 @@ from support.pods import make
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 
 
-@pytest.mark.parametrize(("key", "value"), [("drain", "tcp:8081"), ("app-port", "8081")])
-def test_annotation_that_names_an_undeclared_port_produces_a_warning(key: str, value: str) -> None:
-    [warning] = read_parameters(make(**{key: value})).warnings
-    assert all(words in warning for words in (f"leaderlease.dev/{key}", "8081", "8080"))
+def test_app_port_annotation_that_names_an_undeclared_port_produces_a_warning() -> None:
+    [warning] = read_parameters(make(app_port="8081", drain="tcp:8081")).warnings
+    assert all(words in warning for words in ("leaderlease.dev/app-port", "8081", "8080"))
 
 
 @pytest.mark.parametrize("port", ["4040", "4041"])
