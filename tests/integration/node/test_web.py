@@ -2,6 +2,7 @@
 
 import asyncio
 import http.client
+import inspect
 import json
 import urllib.error
 import urllib.request
@@ -12,13 +13,16 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+import trustme
+from msgspec.structs import replace
 
 import leaderlease
-from leaderlease.http.messages import Request
+from leaderlease.http.messages import HttpError, Request
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from leaderlease.node.web import Web
+from support.certificates import issue_files
 from support.durations import LONG_LEASE
 from support.program import free_ports
 from support.refusals import names
@@ -68,22 +72,24 @@ def test_healthy_node_passes_all_liveness_and_readiness_checks(quorum: LocalQuor
     assert body.splitlines() == [f"[+] {name}: ok" for name in names]
 
 
-async def test_node_is_not_ready_until_client_port_is_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A single node has a majority immediately, but must not report ready before clients can connect."""
-    (port,) = free_ports(1)
-    address = f"127.0.0.1:{port}"
-    alone = NodeConfig(
+def _alone(data: Path, listen_http: str) -> NodeConfig:
+    return NodeConfig(
         name="a",
-        data=tmp_path,
+        data=data,
         peers=(("a", "127.0.0.1:0"),),
         cluster=str(uuid.uuid4()),
         bootstrap=True,
         listen_s=0,
         listen_client="127.0.0.1:0",
         listen_peer="127.0.0.1:0",
-        listen_http=address,
+        listen_http=listen_http,
     )
-    node = Node(alone)
+
+
+async def test_node_is_not_ready_until_client_port_is_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A single node has a majority immediately, but must not report ready before clients can connect."""
+    (port,) = free_ports(1)
+    node = Node(_alone(tmp_path, f"127.0.0.1:{port}"))
     web = Web(node)
     early: list[str] = []
     listen = node._listen_for_clients
@@ -102,6 +108,49 @@ async def test_node_is_not_ready_until_client_port_is_open(tmp_path: Path, monke
     finally:
         web.stop()
         await node.stop()
+
+
+@pytest.mark.parametrize(
+    ("listen", "access", "is_shown"),
+    [
+        (":0", {"auth": "tokens"}, False),
+        ("0.0.0.0:0", {"tls_client_auth": True}, False),
+        ("[::]:0", {"tls_client_auth": True, "auth": "open"}, False),
+        (":0", {}, False),
+        (":0", {"auth": "open"}, True),
+        ("127.0.0.1:0", {"auth": "tokens"}, True),
+    ],
+)
+async def test_port_beyond_loopback_shows_keys_and_holders_only_if_access_is_open(
+    tmp_path: Path, listen: str, access: dict[str, Any], is_shown: bool
+) -> None:
+    """The routes are called directly, so that no port is opened to the network."""
+    cert, key, ca = files = issue_files(trustme.CA(), tmp_path / "tls")
+    config = replace(_alone(tmp_path / "data", listen), tls_cert=cert, tls_key=key, tls_ca=ca, **access)
+    node = Node(config)
+    web = Web(node)
+
+    async def get(path: str, **query: str) -> tuple[int, str]:
+        try:
+            answer = web.handle(Request("GET", path, query, {"host": "localhost:7402"}, b""))
+            response = await answer if inspect.isawaitable(answer) else answer
+        except HttpError as error:
+            return error.status, str(error)
+        return response.status, response.body.decode()
+
+    try:
+        await node.start()
+        async with leaderlease.connect(f"127.0.0.1:{node.listeners.client_port}", tls=files) as client:
+            await client.declare("clinic/patients", keys=True, duration=LONG_LEASE)
+            await client.acquire("clinic/patients/ann", "doctor")
+            leases = [await get("/v1/leases", prefix="clinic/patients/"), await get("/v1/leases/clinic/patients/ann")]
+            single = await get("/v1/leases/clinic/nobody")
+            others = [await get(path) for path in ("/", "/livez", "/readyz", "/metrics", "/v1/quorum", "/v1/members")]
+    finally:
+        await node.stop()
+    assert [(status, "doctor" in body) for status, body in leases] == [(200 if is_shown else 403, is_shown)] * 2
+    assert single[0] == (404 if is_shown else 403)
+    assert [(status, "doctor" in body or "patients/ann" in body) for status, body in others] == [(200, False)] * 6
 
 
 def test_quorum_endpoint_returns_json_objects_with_named_fields(quorum: LocalQuorum) -> None:
