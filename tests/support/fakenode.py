@@ -9,9 +9,11 @@ import ssl
 from collections.abc import Callable
 from functools import reduce
 from operator import xor
+from pathlib import Path
 from typing import Any
 
 import msgspec
+import trustme
 
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Holder
 from leaderlease.wire import session as wire
@@ -77,10 +79,20 @@ class FakeQuorum:
         self.log: list[tuple[FakeNode, Any]] = []
         self.nodes: list[FakeNode] = []
         self._changed = asyncio.Event()
+        self._tls: ssl.SSLContext | None = None
+
+    def use_tls(self, folder: Path) -> tuple[None, None, Path]:
+        """Start further nodes with TLS, write their CA to ``ca.crt``, and return the argument ``tls`` of a client."""
+        authority = trustme.CA()
+        self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        authority.issue_cert("127.0.0.1").configure_cert(self._tls)
+        authority.cert_pem.write_to_path(folder / "ca.crt")
+        return None, None, folder / "ca.crt"
 
     async def node(self) -> "FakeNode":
         """Start an additional fake node on a separate port."""
         node = FakeNode(self)
+        node.tls = self._tls
         await node.start()
         self.nodes.append(node)
         return node

@@ -2,8 +2,8 @@
 
 - An address is used only if the announced member answers there. Through a tunnel, it may lead nowhere, or to the node
   of another quorum.
-- The SDK's rules for announced addresses apply: a token goes there only over TLS, and the check of the certificate
-  must be no weaker than at the given endpoints.
+- The SDK's rule for announced addresses applies: the check of the certificate must be no weaker than at the given
+  endpoints.
 """
 
 import asyncio
@@ -41,12 +41,8 @@ async def ask_announced(connection: Connection, given: Mapping[str, NodeStatus])
     missing = [one for one in await _announced(connection, tuple(given)) if one.member not in known]
     routes = Routes(parse_endpoints(connection.endpoints), has_tls=connection.tls is not None)
     routes.learn(Endpoints(tuple(missing)))
-    usable = (
-        str(route)
-        for route in routes.learned
-        # A connection to one endpoint cannot ask for another name in the certificate.
-        if not route.certified and (not connection.token or route.may_get_token(has_tls=connection.tls is not None))
-    )
+    # A connection to one endpoint cannot ask for another name in the certificate.
+    usable = (str(route) for route in routes.learned if not route.certified)
     found = await _ask_statuses(connection, usable)
     wanted = {one.member for one in missing}
     return {endpoint: status for endpoint, status in found.items() if status.member in wanted}

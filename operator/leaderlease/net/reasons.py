@@ -16,6 +16,7 @@ STALLED: Final = "DiskStalled"
 """The code for a stalled disk. Clients then move to another node, so it reaches no user."""
 OBSTACLES: Final[Mapping[str, str]] = {CauseCode.NO_MAJORITY: NO_MAJORITY, STALLED: DISK_STALLED}
 """The words for each cause that keeps a node from serving for now."""
+TOKEN_OMITTED: Final = "this client sends its token only over TLS, so give it the CA of the nodes"
 OTHER_CA: Final = "another CA has issued it"
 _WRONG_DATE: Final = (9, 10)
 _UNKNOWN_ISSUER: Final = (19, 20)

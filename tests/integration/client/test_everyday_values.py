@@ -41,9 +41,11 @@ class Setting(enum.Enum):
 )
 @pytest.mark.parametrize("is_function", [False, True])
 async def test_token_is_stripped_of_surrounding_whitespace(
-    quorum: FakeQuorum, node: FakeNode, token: str | None, sent: str, is_function: bool
+    quorum: FakeQuorum, tmp_path: Path, token: str | None, sent: str, is_function: bool
 ) -> None:
-    async with leaderlease.connect(node.endpoint, token=(lambda: token) if is_function else token):
+    tls = quorum.use_tls(tmp_path)
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint, tls=tls, token=(lambda: token) if is_function else token):
         assert (await quorum.received(wire.Hello)).token == sent
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+import trustme
 
 from leaderlease import blocking
 from leaderlease.cli.connection import Connection
@@ -19,6 +20,7 @@ from leaderlease.paxos.unloaded import VACANT_KEPT
 from leaderlease.ui import monitor, probe
 from leaderlease.ui.feed import TableFeed
 from leaderlease.ui.table import Table
+from support.certificates import issue_files
 from support.program import free_ports
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S, until, until_answer, until_async
@@ -87,10 +89,14 @@ def test_members_that_are_not_among_the_endpoints_are_asked_too(quorum: LocalQuo
 
 
 @pytest.mark.slow
-def test_members_that_the_page_cannot_ask_are_listed(quorum: LocalQuorum, tmp_path: Path) -> None:
-    """Without TLS, a token is sent to no announced address."""
-    (tmp_path / "token").write_text("secret")
-    with Ui(tmp_path, quorum.endpoints[:1], "--token-file", tmp_path / "token") as ui:
+def test_members_that_the_page_cannot_ask_are_listed(tmp_path: Path) -> None:
+    """A page that connects by name uses no announced IP address, at which it could not check that name."""
+    cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls", "localhost")
+    options = (f"--tls-cert={cert}", f"--tls-key={key}", f"--tls-ca={ca}")
+    with (
+        LocalQuorum(tmp_path / "nodes", options=options) as quorum,
+        Ui(tmp_path, [quorum.endpoints[0].replace("127.0.0.1", "localhost")], "--tls-ca", ca) as ui,
+    ):
         tab = Tab(ui)
         tab.until("live", lambda: tab.state["health"]["can_lose"] == 1)
         assert states(tab) == {"node-0": "reachable", "node-1": "seen by peers", "node-2": "seen by peers"}

@@ -14,12 +14,22 @@ from leaderlease.background import blocking_call
 from leaderlease.cli.options import token_of
 from leaderlease.client.transport import credentials
 from leaderlease.client.transport.credentials import Credentials
+from leaderlease.client.transport.standing import ask_standing
 from leaderlease.net import tls
 from leaderlease.wire import session as wire
+from leaderlease.wire.session.handshake import UNAUTHENTICATED
+from support import messages as said
 from support.fakenode import FakeQuorum
 from support.waiting import until_async
 
 PATIENT_S = 100.0
+Trusted = tuple[None, None, Path]
+
+
+@pytest.fixture
+def trusted(quorum: FakeQuorum, tmp_path: Path) -> Trusted:
+    """The argument ``tls`` for the nodes, which get a token only over TLS."""
+    return quorum.use_tls(tmp_path)
 
 
 @pytest.fixture
@@ -31,15 +41,46 @@ def mounted() -> Iterator[threading.Event]:
     event.set()
 
 
+@pytest.mark.parametrize("token", ["secret", lambda: "secret"], ids=["text", "function"])
+async def test_client_without_tls_connects_and_omits_its_token(
+    quorum: FakeQuorum, token: str | Callable[[], str]
+) -> None:
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint, token=token) as client:
+        await client.status_all()
+    await ask_standing(node.endpoint, timeout_s=PATIENT_S, token=token)
+    assert [message.token for _, message in quorum.log if isinstance(message, wire.Hello)] == [""] * 3
+
+
+@pytest.mark.parametrize("token", ["secret", ""])
+async def test_refused_client_says_whether_it_has_omitted_a_token(quorum: FakeQuorum, token: str) -> None:
+    """A node asks a client without TLS for a token if a proxy between them adds the TLS."""
+    node = await quorum.node()
+    node.hello = wire.Refused(UNAUTHENTICATED, "this quorum requires a token")
+    for connecting in (
+        leaderlease.connect(node.endpoint, token=token).__aenter__,
+        lambda: ask_standing(node.endpoint, timeout_s=PATIENT_S, token=token),
+    ):
+        with pytest.raises(leaderlease.ConnectionFailed) as caught:
+            await connecting()
+        assert (said.TOKEN_OMITTED in str(caught.value)) == bool(token)
+
+
+async def test_client_with_a_token_is_told_that_the_node_may_require_tls(quorum: FakeQuorum, tmp_path: Path) -> None:
+    quorum.use_tls(tmp_path)
+    with pytest.raises(leaderlease.ConnectionFailed, match=said.MAY_WANT_TLS):
+        await leaderlease.connect((await quorum.node()).endpoint, token="secret").__aenter__()
+
+
 async def test_holder_fails_over_using_its_cached_token_if_the_token_function_hangs(
-    quorum: FakeQuorum, mounted: threading.Event
+    quorum: FakeQuorum, trusted: Trusted, mounted: threading.Event
 ) -> None:
     first, second = await quorum.node(), await quorum.node()
 
     def token() -> str:
         return "good" if mounted.wait(60) else "late"
 
-    async with leaderlease.connect([first.endpoint, second.endpoint], token=token) as client:
+    async with leaderlease.connect([first.endpoint, second.endpoint], tls=trusted, token=token) as client:
         lease = await client.acquire("shop/billing", "alice")
         old, new = (first, second) if client.endpoint == first.endpoint else (second, first)
         mounted.clear()
@@ -49,15 +90,17 @@ async def test_holder_fails_over_using_its_cached_token_if_the_token_function_ha
     assert {message.token for _, message in quorum.log if isinstance(message, wire.Hello)} == {"good"}
 
 
-async def test_first_connection_waits_for_slow_token_function(quorum: FakeQuorum) -> None:
+async def test_first_connection_waits_for_slow_token_function(quorum: FakeQuorum, trusted: Trusted) -> None:
     node = await quorum.node()
-    async with leaderlease.connect(node.endpoint, token=lambda: threading.Event().wait(0.3) or "slow"):
+    async with leaderlease.connect(node.endpoint, tls=trusted, token=lambda: threading.Event().wait(0.3) or "slow"):
         assert (await quorum.received(wire.Hello)).token == "slow"
 
 
-async def test_token_function_can_use_the_event_loop(quorum: FakeQuorum) -> None:
+async def test_token_function_can_use_the_event_loop(quorum: FakeQuorum, trusted: Trusted) -> None:
     node = await quorum.node()
-    async with leaderlease.connect(node.endpoint, token=lambda: asyncio.get_running_loop() and "on the loop"):
+    async with leaderlease.connect(
+        node.endpoint, tls=trusted, token=lambda: asyncio.get_running_loop() and "on the loop"
+    ):
         assert (await quorum.received(wire.Hello)).token == "on the loop"
 
 
@@ -127,7 +170,7 @@ async def test_hung_token_function_uses_a_bounded_number_of_threads(
     assert token() == "new"
 
 
-async def test_token_is_read_for_each_connection(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_token_is_read_for_each_connection(quorum: FakeQuorum, trusted: Trusted, tmp_path: Path) -> None:
     """A rotated token is used on the next connection. If the file is temporarily missing, the client retries."""
     node = await quorum.node()
     path = tmp_path / "token"
@@ -141,7 +184,7 @@ async def test_token_is_read_for_each_connection(quorum: FakeQuorum, tmp_path: P
             failed.set()
             raise
 
-    async with asyncio.timeout(10), leaderlease.connect(node.endpoint, token=read):
+    async with asyncio.timeout(10), leaderlease.connect(node.endpoint, tls=trusted, token=read):
         assert (await quorum.received(wire.Hello)).token == "first"
         path.unlink()
         node.cut()

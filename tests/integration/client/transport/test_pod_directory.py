@@ -21,6 +21,7 @@ from support.waiting import PATIENCE_S, until
 
 @pytest.fixture
 async def directory(quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    quorum.use_tls(tmp_path)
     endpoints = ",".join([(await quorum.node()).endpoint for _ in range(2)])
     files = {"endpoints": endpoints, "token": "first", "pod-uid": "uid", "namespace": "shop", "lease": "billing"}
     for name, text in files.items():
@@ -47,12 +48,19 @@ async def test_token_is_read_when_the_client_connects(quorum: FakeQuorum, direct
         assert (await quorum.received(wire.Hello)).token == "second"
 
 
-@pytest.mark.parametrize("given", [{"endpoints": "127.0.0.1:1"}, {"tls": True}, {"token": "own"}, {"token": None}])
-async def test_any_of_three_arguments_leaves_the_credentials_unread(directory: Path, given: dict[str, Any]) -> None:
+@pytest.mark.parametrize("given", [{"endpoints": "127.0.0.1:1"}, {"tls": True}, {"token": None}])
+async def test_own_endpoints_or_tls_or_no_token_leave_the_credentials_unread(
+    directory: Path, given: dict[str, Any]
+) -> None:
     (directory / "ca.crt").write_text("")
     leaderlease.connect(**given)
     with pytest.raises(leaderlease.ConfigError, match=r"ca\.crt"):
         leaderlease.connect()
+
+
+async def test_token_alone_keeps_the_ca_of_the_pod(quorum: FakeQuorum, directory: Path) -> None:
+    async with leaderlease.connect(token="own"):
+        assert (await quorum.received(wire.Hello)).token == "own"
 
 
 async def test_own_endpoints_variable_wins(

@@ -58,14 +58,14 @@ def test_invalid_and_excess_endpoints_are_ignored() -> None:
     assert len(routes.learned) == LEARNED_MAX
 
 
-async def test_token_is_not_sent_to_a_discovered_endpoint_without_tls(quorum: FakeQuorum) -> None:
+async def test_token_is_sent_to_no_endpoint_without_tls(quorum: FakeQuorum) -> None:
     own, other = await quorum.node(), await quorum.node()
     async with leaderlease.connect(own.endpoint, token=TOKEN) as client:
         lease = await client.acquire("shop/x", "alice", duration="30s")
         await announce_and_stop(client, own, members(other=other.endpoint))
         await client.status()
         assert (client.endpoint, lease.lost.is_set()) == (other.endpoint, False)
-    assert (tokens_at(own), tokens_at(other)) == ({TOKEN}, {""})
+    assert (tokens_at(own), tokens_at(other)) == ({""}, {""})
 
 
 async def test_discovered_endpoint_is_rejected_if_it_belongs_to_another_cluster(quorum: FakeQuorum) -> None:

@@ -10,7 +10,7 @@ import trustme
 
 import leaderlease
 from leaderlease import blocking
-from leaderlease.client.transport.variables import TLS, TLS_CA, TOKEN_FILE
+from leaderlease.client.transport.variables import TLS, TLS_CA, TLS_CERT, TLS_KEY, TOKEN_FILE
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire import session as wire
 from support.certificates import issue_files
@@ -55,9 +55,10 @@ def test_client_with_its_own_endpoints_is_told_that_it_has_ignored_the_variables
 async def test_token_file_is_read_when_the_client_connects_and_goes_with_the_uid_of_the_pod(
     quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setenv(TLS_CA, str(quorum.use_tls(tmp_path)[2]))
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", (await quorum.node()).endpoint)
     monkeypatch.setenv(TOKEN_FILE, str(path := tmp_path / "token"))
-    monkeypatch.setenv(TLS_CA, "")  # As for the commands, an empty variable is not set.
+    monkeypatch.setenv(TLS_CERT, "")  # As for the commands, an empty variable is not set.
     monkeypatch.setenv("POD_UID", "uid")
     path.write_text("first")
     client = leaderlease.connect()
@@ -68,8 +69,24 @@ async def test_token_file_is_read_when_the_client_connects_and_goes_with_the_uid
     assert (await quorum.received(wire.AcquireRequest)).holder.pod_uid == "uid"
 
 
-@pytest.mark.parametrize("given", [{"endpoints": "127.0.0.1:1"}, {"tls": True}, {"token": "own"}, {"token": None}])
-def test_any_of_three_arguments_leaves_the_variables_unread(
+@pytest.mark.parametrize("token", ["own", lambda: "own"], ids=["text", "function"])
+async def test_token_alone_keeps_the_ca_of_the_variables_but_not_their_identity(
+    quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, token: Any
+) -> None:
+    """A certificate would make the client an administrator, whatever its token allows."""
+    monkeypatch.setenv(TLS_CA, str(quorum.use_tls(tmp_path)[2]))
+    monkeypatch.setenv("LEADERLEASE_ENDPOINTS", (await quorum.node()).endpoint)
+    for name in (TLS_CERT, TLS_KEY, TOKEN_FILE):
+        monkeypatch.setenv(name, "/absent/file")
+    async with leaderlease.connect(token=token):
+        assert (await quorum.received(wire.Hello)).token == "own"
+    monkeypatch.setenv(TLS_CA, "/absent/file")
+    with pytest.raises(leaderlease.ConfigError, match=f"{TLS_CA}.*/absent/file"):
+        leaderlease.connect(token=token)
+
+
+@pytest.mark.parametrize("given", [{"endpoints": "127.0.0.1:1"}, {"tls": True}, {"token": None}])
+def test_own_endpoints_or_tls_or_no_token_leave_the_variables_unread(
     given: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(TLS_CA, "/absent/file")
@@ -86,6 +103,7 @@ def test_variables_count_in_a_pod_only_if_it_has_no_credentials(
     (tmp_path / own).write_text("text")
     monkeypatch.setenv("LEADERLEASE_POD_DIR", str(tmp_path))
     assert (leaderlease.connect()._credentials.tls is not None) == has_tls
+    assert (leaderlease.connect(token="own")._credentials.tls is not None) == has_tls
 
 
 @pytest.mark.parametrize("missing", TLS)
@@ -100,6 +118,7 @@ async def test_unusable_token_file_gets_one_warning_and_does_not_stop_a_client_t
     quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, make: Any
 ) -> None:
     make(tmp_path / "token")
+    monkeypatch.setenv(TLS_CA, str(quorum.use_tls(tmp_path)[2]))
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", (await quorum.node()).endpoint)
     monkeypatch.setenv(TOKEN_FILE, str(tmp_path / "token"))
     for _ in range(2):
