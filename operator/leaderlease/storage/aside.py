@@ -16,6 +16,16 @@ BEFORE_ERA: Final = "before-era-"
 """Name prefix for the backup subdirectory that holds data from before a cluster recovery."""
 MOVING: Final = "moving-to-"
 """Temporary name prefix for a backup subdirectory while files are being moved into it."""
+_FILES: Final = "leaderlease.*"
+
+
+def data_files(data: Path) -> list[Path]:
+    """Return the files of a node, including those that were set aside."""
+    return [path for folder in (data, *_backups(data)) for path in folder.glob(_FILES)]
+
+
+def _backups(data: Path) -> list[Path]:
+    return [*data.glob(SET_ASIDE), *data.glob(f"{BEFORE_ERA}*")]
 
 
 def set_aside(data: Path, name: str) -> None:
@@ -29,11 +39,11 @@ def set_aside(data: Path, name: str) -> None:
         moving = data / f"{MOVING}{name}"
         moving.mkdir(mode=0o700, exist_ok=True)
         sync_directory(data)
-        for path in sorted(data.glob("leaderlease.*")):
+        for path in sorted(data.glob(_FILES)):
             if path.name != LOCK:
                 path.rename(moving / path.name)
         sync_directory(moving)
-        for older in (*data.glob(SET_ASIDE), *data.glob(f"{BEFORE_ERA}*")):
+        for older in _backups(data):
             shutil.rmtree(older)
         sync_directory(data)
         moving.rename(data / name)

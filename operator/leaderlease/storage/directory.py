@@ -19,6 +19,7 @@ from typing import Final
 from leaderlease.errors import CorruptRecord, DiskFailed, StorageError, WrongDirectory
 from leaderlease.paxos.unloaded import Unloaded
 from leaderlease.storage.base import FORMAT, FORMAT_FIRST
+from leaderlease.storage.modes import PRIVATE
 from leaderlease.storage.opening import read_marker, sync_directory
 from leaderlease.storage.rows import MEMBER, SCHEMA, Contents, Ledger, Self, read_contents
 from leaderlease.storage.wal import Wal, read_wal
@@ -211,6 +212,7 @@ def format_directory(directory: Path, member: str) -> None:
         raise corrupt(directory, [f"{wal_of(target).name} exists, but {DATABASE} is missing"])
     for leftover in directory.glob(f"{scratch.name}*"):
         leftover.unlink()
+    scratch.touch(PRIVATE)
     ledger = Ledger()
     connection = sqlite3.connect(scratch, isolation_level=None)
     try:

@@ -22,7 +22,7 @@ from leaderlease.errors import LocalProtocolError, OtherCluster, StorageError, i
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.unloaded import Unloaded
-from leaderlease.storage.aside import finish_setting_aside
+from leaderlease.storage.aside import data_files, finish_setting_aside
 from leaderlease.storage.base import FORMAT, Boot, Durable, Identity, Loaded, OnRead
 from leaderlease.storage.directory import (
     DATABASE,
@@ -36,6 +36,7 @@ from leaderlease.storage.directory import (
     wal_of,
 )
 from leaderlease.storage.lookups import Lookup, Scan
+from leaderlease.storage.modes import make_private
 from leaderlease.storage.opening import Hold, read_marker, sync_directory
 from leaderlease.storage.proof import PROOF_S, Proof
 from leaderlease.storage.rows import (
@@ -242,6 +243,7 @@ def _open_to_write(
     expected_cluster: str | None,
     timeout_s: float,
 ) -> SqliteStorage:
+    make_private(directory, data_files(directory))
     if not (directory / DATABASE).exists():
         format_directory(directory, str(uuid.uuid4()))
     contents = read_image(directory, Unloaded())
