@@ -18,6 +18,8 @@ OBSTACLES: Final[Mapping[str, str]] = {CauseCode.NO_MAJORITY: NO_MAJORITY, STALL
 """The words for each cause that keeps a node from serving for now."""
 TOKEN_OMITTED: Final = "this client sends its token only over TLS, so give it the CA of the nodes"
 OTHER_CA: Final = "another CA has issued it"
+WRONG_ADDRESS: Final = 64
+"""OpenSSL's code for a certificate that lacks the IP address."""
 _WRONG_DATE: Final = (9, 10)
 _UNKNOWN_ISSUER: Final = (19, 20)
 """OpenSSL's codes for a certificate that is not yet valid or has expired, and for a chain that ends at another CA."""

@@ -2,9 +2,9 @@
 
 - Every certificate signed by the CA is trusted. A node that has a CA verifies every certificate presented to it. With
   ``require_client``, the node rejects connections that present no certificate.
-- The connecting side also checks the server's DNS name against the SAN (see ``tls_dial``). IP addresses are not
-  checked, because pod addresses change. A process that connects by IP address therefore trusts every *server*
-  certificate from the CA, so client certificates have only the clientAuth extended key usage.
+- The connecting side also checks the server's DNS name against the SAN (see ``tls_dial``). These contexts do not
+  check IP addresses, because pod addresses change. A process that connects by IP address therefore trusts every
+  *server* certificate from the CA, so client certificates have only the clientAuth extended key usage.
 - Private keys are unencrypted files. The ``tls_reload`` module loads renewed files, for new connections only.
 - Each file is read once and then loaded from memory, so the content cannot change between validation and use.
 

@@ -17,6 +17,8 @@ from typing import Any, Final
 from leaderlease.cli.connection import Connection
 from leaderlease.controller.kube.quorum_status import Access
 from leaderlease.errors import ConnectionFailed
+from leaderlease.net.pems import Pems
+from leaderlease.net.tls_context import RenewableContext
 from leaderlease.plugin.advice import Adviser
 from leaderlease.plugin.connection import ForwardedConnection
 from leaderlease.plugin.forward import Forward
@@ -161,7 +163,8 @@ async def _open_forwards(connection: ForwardedConnection, stack: contextlib.Asyn
 def _tls_context(quorum: LeaderQuorum) -> ssl.SSLContext | None:
     if not quorum.access.ca:
         return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    # With this class, the address of a forwarded port need not be in the certificate.
+    context = RenewableContext(ssl.PROTOCOL_TLS_CLIENT, Pems((None, None, None), ca=quorum.access.ca))
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     try:
         context.load_verify_locations(cadata=quorum.access.ca)

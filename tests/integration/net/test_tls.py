@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+import trustme
 import uvloop
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -350,15 +351,18 @@ def test_server_cannot_require_client_certificates_unless_a_ca_is_configured(ser
 
 
 @pytest.mark.parametrize(
-    ("host", "name"),
+    ("host", "with_file", "with_context"),
     [
-        ("node-0.nodes.default.svc", "node-0.nodes.default.svc"),
-        ("10.0.0.7", ""),
-        ("::1", ""),
-        ("[::1]", ""),
-        ("fe80::1%eth0", ""),
+        ("node-0.nodes.default.svc", "node-0.nodes.default.svc", "node-0.nodes.default.svc"),
+        ("10.0.0.7", "", "10.0.0.7"),
+        ("::1", "", "::1"),
+        ("[::1]", "", "::1"),
+        ("fe80::1%eth0", "", "fe80::1"),
     ],
 )
-def test_server_hostname_is_empty_for_ip_addresses(host: str, name: str) -> None:
-    """Hostname verification applies only to DNS names."""
-    assert dial_options(ssl.create_default_context(), host)["server_hostname"] == name
+def test_only_a_context_from_a_ca_file_skips_the_check_of_an_ip_address(
+    tmp_path: Path, host: str, with_file: str, with_context: str
+) -> None:
+    trustme.CA().cert_pem.write_to_path(ca := tmp_path / "ca.crt")
+    assert dial_options(tls.client_context(None, None, ca), host)["server_hostname"] == with_file
+    assert dial_options(ssl.create_default_context(), host)["server_hostname"] == with_context

@@ -20,7 +20,7 @@ class Access(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """``status.access``. The fields with defaults are absent without TLS, or without tokens.
 
     It is not a ``StatusPart``, so it is read whole or not at all. If only an unreadable ``ca`` counted as absent, the
-    plugin would send a token without TLS.
+    plugin would connect without TLS.
     """
 
     namespace: str

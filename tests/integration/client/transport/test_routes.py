@@ -1,6 +1,7 @@
 """A client learns the members' endpoints and applies the same checks as to its configured endpoints (F11)."""
 
 import ssl
+from pathlib import Path
 
 import pytest
 import trustme
@@ -86,25 +87,30 @@ async def test_client_pinned_to_one_node_ignores_the_endpoints_of_other_members(
 
 
 @pytest.mark.parametrize(
-    ("own_host", "peer_host", "certified", "is_accepted"),
+    ("trust", "own_host", "peer_host", "certified", "is_accepted"),
     [
-        ("localhost", "b.example", "b.example", True),
-        ("localhost", "b.example", "stranger.example", False),
-        ("localhost", "127.0.0.1", "127.0.0.1", True),
-        ("localhost", "127.0.0.1", "localhost", True),
-        ("localhost", "127.0.0.1", "stranger.example", False),
-        ("127.0.0.1", "127.0.0.1", "stranger.example", True),
-        ("127.0.0.1", "127.0.0.1", "another CA", False),
+        ("file", "localhost", "b.example", "b.example", True),
+        ("file", "localhost", "b.example", "stranger.example", False),
+        ("file", "localhost", "127.0.0.1", "127.0.0.1", True),
+        ("file", "localhost", "127.0.0.1", "localhost", True),
+        ("file", "localhost", "127.0.0.1", "stranger.example", False),
+        ("file", "127.0.0.1", "127.0.0.1", "stranger.example", True),
+        ("file", "127.0.0.1", "127.0.0.1", "another CA", False),
+        ("context", "localhost", "b.example", "b.example", True),
+        ("context", "127.0.0.1", "b.example", "b.example", True),
+        ("context", "127.0.0.1", "127.0.0.1", "127.0.0.1", True),
+        ("context", "127.0.0.1", "127.0.0.1", "stranger.example", False),
     ],
 )
 async def test_token_is_sent_to_a_discovered_endpoint_only_after_tls_verification(
-    quorum: FakeQuorum, own_host: str, peer_host: str, certified: str, is_accepted: bool
+    quorum: FakeQuorum, tmp_path: Path, trust: str, own_host: str, peer_host: str, certified: str, is_accepted: bool
 ) -> None:
-    authority, trusting = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    authority.configure_trust(trusting)
+    authority = trustme.CA()
+    authority.cert_pem.write_to_path(ca := tmp_path / "ca.crt")
+    trusting = (None, None, ca) if trust == "file" else ssl.create_default_context(cafile=ca)
     own, other = await quorum.node(), await quorum.node()
     others = trustme.CA().issue_cert("localhost") if certified == "another CA" else authority.issue_cert(certified)
-    for node, issued in ((own, authority.issue_cert("localhost")), (other, others)):
+    for node, issued in ((own, authority.issue_cert(own_host)), (other, others)):
         node.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         issued.configure_cert(node.tls)
         await node.stop()

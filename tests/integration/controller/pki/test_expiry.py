@@ -74,7 +74,7 @@ def test_node_certificate_validity_is_read_from_tls_handshake(left_days: int) ->
     authority, server, client = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
     end = datetime.datetime.now(datetime.UTC).replace(microsecond=0) + datetime.timedelta(days=left_days)
     begin = end - datetime.timedelta(days=90)
-    authority.issue_cert("node", not_before=begin, not_after=end).configure_cert(server)
+    authority.issue_cert("127.0.0.1", not_before=begin, not_after=end).configure_cert(server)
     authority.configure_trust(client)
 
     async def ask_twice() -> tuple[Validity | None, Validity | None]:
