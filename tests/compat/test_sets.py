@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.mixed import mixed_quorum, restart_as
+from compat.mixed import cases, mixed_quorum, restart_as
 from compat.shell import Shell
 from leaderlease import blocking
 from leaderlease.errors import LeaseRefused
@@ -55,7 +55,7 @@ def until_owner_of(sidecar: Sidecar, count: int) -> dict[int, int]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index(V0_11_0) :], ids=str)
+@pytest.mark.parametrize("release", cases(RELEASES[RELEASES.index(V0_11_0) :]), ids=str)
 def test_keys_and_shards_keep_their_terms_in_a_rolling_upgrade_and_sidecars_of_both_versions_share(
     release: Release, tmp_path: Path
 ) -> None:

@@ -13,6 +13,7 @@ from e2e.harness import kube
 from e2e.harness.kube import Deploy
 from e2e.harness.reigns import boottime_ms
 from e2e.harness.work import IMAGE
+from leaderlease import __version__
 from leaderlease.storage import opening
 from support.documented import shown, type_in
 from support.helm import PRODUCTION
@@ -73,6 +74,15 @@ def secrets() -> dict[str, Any]:
     return {one["metadata"]["uid"]: one["data"] for one in found}
 
 
+def until_nodes_run(version: str) -> None:
+    """Wait until the LeaderQuorum shows that all members run this version."""
+
+    def versions() -> set[str | None]:
+        return {member.get("version") for member in kube.get("leaderquorum", "default")["status"].get("members", ())}
+
+    kube.until(f"all members run {version}", lambda: versions() == {version})
+
+
 def try_pod() -> str:
     """Return a labelled pod as the API server would create it, or else the error."""
     options = ("--image=none", f"--labels={LABEL}=app", "--dry-run=server", "-o", "json")
@@ -103,8 +113,15 @@ def test_upgrade_from_the_defaults_keeps_the_leader_and_all_secrets(earlier: Rel
 def test_upgrade_from_earlier_production_values_and_its_rollback_keep_the_leader(
     earlier_production: None, deploy: Deploy
 ) -> None:
+    until_nodes_run(RELEASES[-1].reported_version)
     app = deploy()
     before, leader, began = secrets(), app.leader(), boottime_ms()
+
+    def assert_leader_stays() -> None:
+        app.assert_uninterrupted(leader, began)
+        now = app.leader()
+        assert (now.uid, now.term) == (leader.uid, leader.term)
+        kube.until("the status shows the same term", lambda: app.status().get("term") == leader.term)
 
     def classes() -> set[str | None]:
         kube.settle()
@@ -114,11 +131,13 @@ def test_upgrade_from_earlier_production_values_and_its_rollback_keep_the_leader
     earlier_classes, revision = classes(), kube.current_revision()
     kube.helm("upgrade", kube.RELEASE, str(kube.CHART), "-f", str(PRODUCTION), "-f", "-", given=kube.values())
     assert classes() == {"system-cluster-critical"}
-    app.assert_uninterrupted(leader, began)
+    until_nodes_run(__version__)
+    assert_leader_stays()
     kube.roll_back(revision)
     assert classes() == earlier_classes
+    until_nodes_run(RELEASES[-1].reported_version)
     assert secrets() == before
-    app.assert_uninterrupted(leader, began)
+    assert_leader_stays()
 
 
 def test_rollout_and_cronjob_wait_for_the_operator_and_the_leader_stays(production: None, deploy: Deploy) -> None:
