@@ -72,6 +72,8 @@ def test_s7_order_to_stop_renewing_is_forgotten_when_its_term_has_expired() -> N
         await administrator.release(NAME, nonce=first.nonce)
         await asyncio.sleep(2)
         orders: list[Any] = []
+        # Node 3 forgets the nonce, which it would refuse (S20).
+        cluster.restart("3")
         cluster.after_request = lambda source, message: orders.extend([message] * (type(message) is StepDown))
         second = await (await _client(cluster, "312")).acquire(NAME, "alice", duration="1s", nonce=first.nonce)
         await asyncio.sleep(5)

@@ -48,7 +48,7 @@ REMOVALS = {
         ),
     ],
     "a request stays at the node that its client has left": [
-        Edit(Releases, "_release", "self.ended_nonces.end(key, nonce)", "pass"),
+        Edit(Releases, "_release", "self.ended_nonces.end(key, nonce, message.term)", "pass"),
         NO_LEFTOVERS,
     ],
 }

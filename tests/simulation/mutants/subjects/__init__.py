@@ -8,6 +8,7 @@ from simulation.mutants.subjects import (
     endpoint,
     holding,
     jobs,
+    late_releases,
     locks,
     members,
     outcomes,
@@ -22,6 +23,7 @@ MUTANTS = tuple(
     for subject in (
         ballots,
         holding,
+        late_releases,
         outcomes,
         applications,
         elector,

@@ -106,7 +106,7 @@ def test_r6_h35_client_sends_a_release_on_reconnect_if_an_acquire_was_cancelled_
 def test_r6_h35_client_sends_a_release_if_an_acquire_is_denied_after_a_reconnect(world: World) -> None:
     """The node that the client was previously connected to may still grant the lease.
 
-    The nonce cannot be reused until a node responds to the release.
+    The nonce cannot be used for another lease until a node responds to the release.
     """
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
@@ -114,9 +114,9 @@ def test_r6_h35_client_sends_a_release_if_an_acquire_is_denied_after_a_reconnect
     (release,) = world.hear(wire.Denied(asked.request, campaign.name, None, 1, None))
     assert (campaign.phase, release.nonce, release.is_holder) == (Phase.ENDED, A, True)
     with pytest.raises(ConfigError, match="in use"):
-        world.core.campaigns.start("shop/a", campaign.holder, 3_000, False, world.now)
+        world.core.campaigns.start("shop/b", campaign.holder, 3_000, False, world.now)
     world.hear(wire.Failed(release.request, "not_holder", "the lease is not held with this nonce"))
-    world.core.campaigns.start("shop/a", campaign.holder, 3_000, False, world.now)
+    world.core.campaigns.start("shop/b", campaign.holder, 3_000, False, world.now)
 
 
 def test_r6_h35_client_sends_a_release_on_reconnect_if_its_cancellation_may_have_been_lost(world: World) -> None:

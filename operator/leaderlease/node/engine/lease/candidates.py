@@ -74,6 +74,10 @@ class Candidate(Struct, frozen=True, gc=False):
         """Whether the request can win a new term of a permanent lock."""
         return self.duration_ms is None and not self.held_term
 
+    def continues_other_than(self, term: int) -> bool:
+        """Return whether the request continues a term that a release of ``term`` must leave alone (S20)."""
+        return term != 0 and self.held_term not in (0, term)
+
 
 def request_key(candidate: Candidate) -> tuple[int, int]:
     """Return the key that identifies the candidate's request at this node."""

@@ -81,7 +81,7 @@ def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
     if isinstance(attempt, CandidateAttempt) and request_key(attempt.candidate) == cancelled:
         lease.attempt = with_cancel(attempt, is_final=event.is_final)
     elif event.is_final and candidate is not None:
-        releases.release_partial_grant(step, candidate.nonce)
+        releases.release_partial_grant(step, candidate)
     if event.is_final and tenure is not None and (tenure.session, tenure.request) == cancelled:
         end_tenure(step, "it was cancelled")
         releases.release_value(step, tenure.value, frozenset({tenure.ballot}))

@@ -66,7 +66,7 @@ def test_releasing_permanent_lock_requires_a_ballot(is_holder: bool) -> None:
     cluster.holds = of_kind(Prepare)
     ends = _release(cluster, is_holder=is_holder)
     assert lease_at(cluster, 2).attempt == Vacating(
-        PendingRelease(ALICE.nonce, ReleaseKind.RELEASED, 1, is_holder=is_holder)
+        PendingRelease(ALICE.nonce, ReleaseKind.RELEASED, 1, is_holder=is_holder, term=1)
     )
     cluster.let_through()
     cluster.run()

@@ -94,6 +94,8 @@ TENURE = tenure()
 REACQUIRING = tenure(reacquire_ms=NOW, reacquire_until_ms=NOW + DURATION_MS)
 RELEASE = ReleaseRequested(ALICE.nonce, "", True, CALLER)
 PENDING = PendingRelease(ALICE.nonce, ReleaseKind.RELEASED, CALLER)
+END_OF_TERM = StartBallot(ALICE.nonce, Vacate(ALICE.nonce, term=TERM))
+ENDING_TERM = Vacating(replace(PENDING, term=TERM))
 DONE = AnswerRelease(CALLER, TERM)
 BALLOTS = frozenset({BALLOT})
 BUSY = Preparing()
@@ -254,9 +256,7 @@ def test_third_party_release_does_not_stop_expiry_timers() -> None:
 @pytest.mark.parametrize("is_holder", [True, False])
 def test_release_of_permanent_lock_is_persisted_before_it_is_acknowledged(is_holder: bool) -> None:
     lock = tenure(LOCKED)
-    expected = gives(
-        EndTenure(lock, TEXT), StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), tenure=None, attempt=Vacating(PENDING)
-    )
+    expected = gives(EndTenure(lock, TEXT), END_OF_TERM, tenure=None, attempt=ENDING_TERM)
     assert on(lease(tenure=lock), replace(RELEASE, is_holder=is_holder)) == expected
 
 
@@ -275,7 +275,9 @@ def test_release_request_cancels_a_pending_acquire_only_if_their_nonces_match() 
 def test_successor_on_same_node_gets_lease_in_one_ballot() -> None:
     assert on(lease(CAROL, BOB, tenure=TENURE), replace(RELEASE, successor="bob")) == gives(
         EndTenure(TENURE, TEXT),
-        StartBallot(ALICE.nonce, Transfer(ALICE.nonce, BOB.holder, DURATION_MS, LOCK_DELAY_MS, WALL), BOB.session),
+        StartBallot(
+            ALICE.nonce, Transfer(ALICE.nonce, BOB.holder, DURATION_MS, LOCK_DELAY_MS, WALL, TERM), BOB.session
+        ),
         attempt=Transferring(HELD, BALLOTS, BOB, CALLER),
         tenure=None,
         queue=(BOB, CAROL),
@@ -303,7 +305,7 @@ def test_failed_transfer_falls_back_to_ordinary_release() -> None:
     failed = BallotFinished(Outcome.PREEMPTED, NEWER, BOBS)
     timed, permanent = (lease(attempt=Transferring(value, BALLOTS, BOB, CALLER)) for value in (HELD, LOCKED))
     assert on(timed, failed) == gives(StopTimers(BALLOTS, HELD, "bob"), DONE, attempt=None)
-    assert on(permanent, failed) == gives(StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), attempt=Vacating(PENDING))
+    assert on(permanent, failed) == gives(END_OF_TERM, attempt=ENDING_TERM)
 
 
 def test_number_of_queued_releases_is_limited() -> None:
