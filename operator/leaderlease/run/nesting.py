@@ -3,7 +3,8 @@
 - The holder is identified by its nonce. Unlike names, terms and identities, a nonce is unique across quorums.
 - CMD receives only a hash of the nonce. Environment variables often end up in logs, and the nonce itself could be used
   to release the lease.
-- Nesting causes a warning rather than an error, because the outer command may exit without waiting for this process.
+- A descendant of the holder can never get the lease, because it is killed before the release. A process that has only
+  inherited the variable, such as a job of ``at``, can get it once the outer command has ended.
 """
 
 import contextlib
@@ -43,10 +44,12 @@ class OuterRuns:
             ``sudo`` and ``env -i`` clear the variable.
         identities: The default identities of the enclosing wrappers, as a fallback if no process has preserved
             ``LEASE_MARKS``.
+        is_descendant: Whether a watchdog is among the ancestors of this process.
     """
 
     hashes: frozenset[str] = frozenset()
     identities: frozenset[str] = frozenset()
+    is_descendant: bool = False
 
     def __bool__(self) -> bool:
         return bool(self.hashes or self.identities)
@@ -67,7 +70,9 @@ def find_outer_runs() -> OuterRuns:
             for entry in (processes.PROC / f"{pid}/environ").read_text(errors="replace").split("\0"):
                 if entry.startswith(f"{VARIABLE}="):
                     hashes.update(entry.partition("=")[2].split())
-    return OuterRuns(frozenset(hashes), frozenset(identities))
+    # A holder at another quorum can have the same identity, so identities count only if a hash is missing.
+    fallback = identities if len(hashes) < len(identities) else set()
+    return OuterRuns(frozenset(hashes), frozenset(fallback), is_descendant=bool(identities))
 
 
 def _ancestors() -> Iterator[tuple[int, str, int]]:

@@ -91,7 +91,7 @@ def test_node_accepts_any_positive_bootstrap_timeout(
 @pytest.mark.parametrize("name", ["rack 1", "rack;1"])
 def test_member_name_can_contain_space_or_semicolon(cli: Cli, configs: list[NodeConfig], name: str) -> None:
     """If a member name contains a space or semicolon, the entries in ``--peers`` must be separated by commas."""
-    assert cli(*NODE, "--peers", f"a=127.0.0.1:1, {name}=127.0.0.1:2").code == 0
+    assert cli(*NODE[:-1], f"a=127.0.0.1:1, {name}=127.0.0.1:2").code == 0
     assert configs[0].peers == (("a", "127.0.0.1:1"), (name, "127.0.0.1:2"))
 
 

@@ -200,7 +200,7 @@ def test_withdraw_warns_unless_the_lease_is_declared(ask: Cli) -> None:
     assert [(ran.code, "ops/typo" in ran.err) for ran in results] == [(0, True), (0, False), (0, True)]
 
 
-def test_repeated_option_that_takes_one_value_gets_a_warning(ask: Cli, endpoints: str) -> None:
+def test_last_endpoints_override_earlier_ones_with_a_warning(ask: Cli, endpoints: str) -> None:
     ran = ask("get", NAME, "--endpoints", "127.0.0.1:1", f"--endpoints={endpoints}")
     assert (ran.code, "--endpoints" in ran.err) == (0, True)
     assert ask("declare", "ops/repeated", "--identity", "a", "--identity", "b").err == ""

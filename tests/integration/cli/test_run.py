@@ -46,7 +46,8 @@ def test_invalid_option_exits_2_before_watchdog_is_forked(
     empty.touch()
     monkeypatch.setattr(watchdog, "fork_watchdog", lambda *_: pytest.fail("the watchdog was forked"))
     asked = [option.format(empty=empty) for option in options]
-    code = main(["run", "--lease", "a/b", *asked, "--", "true"])
+    monkeypatch.setenv("LEADERLEASE_LEASE", "a/b")
+    code = main(["run", *asked, "--", "true"])
     refused(Ran(code, *capsys.readouterr()), 2, what)
 
 

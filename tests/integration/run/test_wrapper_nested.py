@@ -1,4 +1,4 @@
-"""Tests that a nested `leaderlease run` warns only when it waits for a lease held by an enclosing run."""
+"""Tests that a nested `leaderlease run` is refused only when it asks for a lease held by an enclosing run."""
 
 import os
 import shlex
@@ -36,19 +36,19 @@ def inner(lease: str, *options: str) -> list[str]:
 
 
 @pytest.mark.parametrize("is_through_another", first_in_ci([False, True]))
-def test_inner_run_warns_when_outer_run_holds_same_lease(runs: Runs, is_through_another: bool) -> None:
+def test_inner_run_is_refused_when_outer_run_holds_same_lease(runs: Runs, is_through_another: bool) -> None:
     between = inner("test/between") if is_through_another else []
     command = shlex.join([*between, *inner(runs.lease), "true"])
-    outer = runs.start(*SHELL, f"exec {command} 2>&1", options=("-q", "--identity", "alice"))
-    names(next_line(outer), WARNING, runs.lease, "term 1", "leaderlease run")
-    assert outer.poll() is None
+    code, _, err = end(runs.start(*SHELL, f"exec {command}", options=("-q", "--identity", "alice")))
+    assert code == 2, err
+    names(err, runs.lease, "term 1", "leaderlease run")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("wait", ["0", "5s"])
-def test_nested_run_exits_75_when_its_wait_for_the_lease_times_out(runs: Runs, wait: str) -> None:
+def test_nested_run_with_a_wait_time_is_refused(runs: Runs, wait: str) -> None:
     code, _, err = end(runs.start(*inner(runs.lease, "--wait", wait), "true", options=("-q",)))
-    assert (code, err.count(WARNING)) == (75, 1), err
+    assert code == 2, err
 
 
 @pytest.mark.slow
@@ -60,11 +60,11 @@ def test_nested_run_is_detected_even_if_the_environment_is_cleared(
     endpoints = ",".join(runs.quorum.endpoints)
     command = shlex.join(["env", "-i", *inner(runs.lease, "--wait", "0", "--endpoints", endpoints), "true"])
     code, _, err = end(runs.start(*SHELL, script.format(command), options=options))
-    assert (code, err.count(WARNING)) == (75, 1), err
+    assert code == 2, err
 
 
 @pytest.mark.slow
-def test_nested_run_does_not_warn_about_same_lease_name_in_another_cluster(runs: Runs, nodes: LocalQuorum) -> None:
+def test_nested_run_may_ask_for_same_lease_name_in_another_cluster(runs: Runs, nodes: LocalQuorum) -> None:
     elsewhere = Runs(nodes, runs.lease, runs.directory)
     try:
         holder = elsewhere.start(*SHELL, "echo ready; exec sleep 300", options=("--identity", "alice"))
