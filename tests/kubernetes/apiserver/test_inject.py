@@ -285,6 +285,12 @@ def test_pod_with_invalid_label_or_annotation_is_rejected_with_one_line_message(
     assert "\n" not in error.value.message
 
 
+def test_pod_whose_wrapper_would_compete_with_its_sidecar_is_rejected(api: ApiServer, shop: str) -> None:
+    body = pod()
+    body["spec"]["containers"][0]["command"] = ["leaderlease", "run", "--lease", f"{shop}/billing", "--", "work"]
+    assert "leaderlease.dev/sidecar" in refusal_of(api, shop, body)
+
+
 def test_pod_that_refers_to_two_quorums_is_rejected(api: ApiServer, shop: str, injector: Injector) -> None:
     """A sidecar connects to one quorum, so all of the pod's leases and its quorum annotation must agree."""
     declare(api, shop)

@@ -378,17 +378,29 @@ def with_template(old: str, new: str) -> str:
 
 
 SKIPPED = {
-    "host network": (with_template("containers", "hostNetwork: true, containers"), "leaderlease.dev/host-network"),
-    "windows": (with_template("containers", "os: {name: windows}, containers"), "Windows"),
-    "own container": (with_template("name: app", "name: leaderlease"), "rename"),
     "turned off": (with_template("billing", "'false'"), "false"),
-    "empty label": (with_template("billing", "null"), "empty"),
-    "misspelt label": (with_template(".dev", ".io"), "leaderlease.io/inject"),
-    "annotation": (with_template("labels", "annotations"), "spec.template.metadata.annotations"),
+    "turned off in a labelled workload": (
+        workload(metadata=f"labels: {{{LABEL}}}", spec=f"{{template: {TEMPLATE.replace('billing', repr('false'))}}}"),
+        "false",
+    ),
+    "own sidecar": (with_template("name: app", "name: leaderlease, args: [sidecar]"), "unless it is the sidecar"),
     "parameter alone": (
         with_template("labels: {leaderlease.dev/inject", "annotations: {leaderlease.dev/port"),
         "label",
     ),
+    "unknown kind without containers": (workload(kind="Spark", spec=f"{{podLabels: {{{LABEL}}}}}"), "webhook"),
+    "unknown kind with a copied sidecar": (
+        workload(kind="Rollout", spec=f"{{template: {TEMPLATE.replace('app', 'leaderlease, args: [sidecar]')}}}"),
+        "webhook",
+    ),
+}
+LEFT_WITHOUT = {
+    "host network": (with_template("containers", "hostNetwork: true, containers"), "leaderlease.dev/host-network"),
+    "windows": (with_template("containers", "os: {name: windows}, containers"), "Windows"),
+    "own container": (with_template("name: app", "name: leaderlease"), "rename"),
+    "empty label": (with_template("billing", "null"), "empty"),
+    "misspelt label": (with_template(".dev", ".io"), "leaderlease.io/inject"),
+    "annotation": (with_template("labels", "annotations"), "spec.template.metadata.annotations"),
     "label on the workload": (
         workload(metadata=f"labels: {{{LABEL}}}", spec=f"{{template: {BARE_TEMPLATE}}}"),
         "spec.template.metadata.labels",
@@ -401,7 +413,6 @@ SKIPPED = {
         "spec.jobTemplate.spec.template.metadata.labels",
     ),
     "unknown kind": (workload(kind="Rollout", spec=f"{{template: {TEMPLATE}}}"), "webhook"),
-    "unknown kind with pod labels": (workload(kind="Spark", spec=f"{{podLabels: {{{LABEL}}}}}"), "webhook"),
     "custom job": (workload(kind="Job", version="a.sh/v1", spec=f"{{tasks: [{{template: {TEMPLATE}}}]}}"), "webhook"),
     "bare list": (f"- {{kind: Deployment, metadata: {{name: canary}}, spec: {{template: {TEMPLATE}}}}}\n", "List"),
     "fault in a typed list": (
@@ -409,6 +420,13 @@ SKIPPED = {
         "containers[0]",
     ),
 }
+
+
+@pytest.mark.parametrize(("text", "what"), LEFT_WITHOUT.values(), ids=LEFT_WITHOUT)
+def test_labelled_workload_that_would_get_no_sidecar_fails_the_command(run_inject: Cli, text: str, what: str) -> None:
+    ran = run_inject(f"{POD}---\n{text}")
+    refused(ran, 2, ("/canary", "line 12:", what))
+    assert ran.out == ""
 
 
 @pytest.mark.parametrize(("text", "what"), SKIPPED.values(), ids=SKIPPED)
@@ -427,8 +445,13 @@ def test_already_injected_pod_is_reported_and_left_unchanged(run_inject: Cli) ->
     names(again.err, "Pod default/a", "already")
 
 
-def test_inject_warns_about_a_workload_of_an_unknown_kind(run_inject: Cli) -> None:
-    names(run_inject(workload(kind="Rollout", spec=f"{{template: {BARE_TEMPLATE}}}"), "--lease", "a").err, "Rollout")
+def test_lease_option_counts_as_a_label_for_a_workload_of_an_unknown_kind(run_inject: Cli) -> None:
+    refused(run_inject(workload(kind="Rollout", spec=f"{{template: {BARE_TEMPLATE}}}"), "--lease", "a"), 2, "Rollout")
+
+
+def test_pod_whose_wrapper_would_compete_with_its_sidecar_is_refused(run_inject: Cli) -> None:
+    ran = run_inject(f"{POD}    command: [leaderlease, run, --lease, shop/billing, --, work]\n", "-n", "shop")
+    refused(ran, 2, ("line 9:", "'app'", "leaderlease.dev/sidecar"))
 
 
 def test_no_warning_is_printed_for_an_inject_label_on_a_service_or_in_a_selector(run_inject: Cli) -> None:

@@ -1,0 +1,92 @@
+"""Finds a ``leaderlease run`` that would never start its command, because the pod's sidecar takes its lease.
+
+In doubt, the pod passes. The wrapper then says the same when it starts (see ``run/sidecar.py``).
+"""
+
+import posixpath
+import shlex
+from collections.abc import Collection, Iterator, Sequence
+from itertools import pairwise
+from typing import Final
+
+from leaderlease.controller.injection.places import container_path
+from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
+from leaderlease.controller.kube.pods import containers_of, lease_names
+from leaderlease.controller.kube.resource import ANNOTATION_SIDECAR, Json
+from leaderlease.manifest.workloads import BadField, list_at
+
+PROGRAM: Final = "leaderlease"
+SHELLS: Final = frozenset({"sh", "ash", "bash", "dash", "zsh"})
+SCRIPT_CHARS_MAX: Final = 16 << 10
+"""A longer script is not read, because the webhook must answer quickly."""
+OWN_NAMESPACE: Final = frozenset({".", "$(POD_NAMESPACE)", "$POD_NAMESPACE", "${POD_NAMESPACE}"})
+UNKNOWN: Final = "$"
+"""Stands for a value that only the running container knows."""
+
+
+def check_wrappers(pod: Json, *, namespace: str, endpoints: Collection[str]) -> None:
+    """Check a pod that is about to get a sidecar at the quorum with ``endpoints``.
+
+    Raises:
+        BadField: A container's ``leaderlease run`` names no lease or one of the sidecar's, and no annotation says
+            what the pod is to get.
+    """
+    if not {ANNOTATION_SIDECAR, ANNOTATION_ENDPOINT}.isdisjoint(pod["metadata"].get("annotations") or ()):
+        return
+    ours = {f"{space}/{name}" for space in (namespace, *OWN_NAMESPACE) for name in lease_names(pod["metadata"])}
+    for container in containers_of(pod["spec"]):
+        words = _words(container)
+        for options in _runs(words):
+            lease = _setting(container, words, options, "lease")
+            nodes = _setting(container, words, options, "endpoints")
+            is_same_quorum = not nodes or any(one in endpoints for one in nodes.replace(",", " ").split())
+            if not lease or (lease in ours and is_same_quorum):
+                raise BadField(
+                    container_path(pod["spec"], container),
+                    f"container {container.get('name')!r} uses `leaderlease run`, but a sidecar would take the lease, "
+                    f'so the command would never start: set the annotation {ANNOTATION_SIDECAR}: "false" on the pod',
+                )
+
+
+def _words(container: Json) -> list[str]:
+    """Return a container's command line, with the words of a shell's script in place of that script."""
+    words: list[str] = []
+    for word in map(str, (*list_at(container, ("command",)), *list_at(container, ("args",)))):
+        is_script = bool(words) and words[-1].startswith("-") and not SHELLS.isdisjoint(map(posixpath.basename, words))
+        words += _split(word) if is_script and PROGRAM in word else [word]
+    return words
+
+
+def _split(script: str) -> list[str]:
+    if len(script) > SCRIPT_CHARS_MAX:
+        return []
+    lexer = shlex.shlex(script.replace("\\\n", " "), posix=True, punctuation_chars=";&|")
+    lexer.whitespace_split = True
+    try:
+        return list(lexer)
+    except ValueError:
+        return []
+
+
+def _runs(words: Sequence[str]) -> Iterator[Sequence[str]]:
+    """Yield the words between each ``leaderlease run`` and its ``--``."""
+    for index, (program, command) in enumerate(pairwise(words)):
+        if (posixpath.basename(program), command) == (PROGRAM, "run"):
+            rest = words[index + 2 :]
+            yield rest[: rest.index("--")] if "--" in rest else rest
+
+
+def _setting(container: Json, words: Sequence[str], options: Sequence[str], name: str) -> str:
+    """Return the value of a flag or its variable, ``UNKNOWN``, or an empty string if it is not set."""
+    for word, following in pairwise([*options, UNKNOWN]):
+        flag, equals, value = word.partition("=")
+        if flag == f"--{name}":
+            return value if equals else following
+    variable = f"LEADERLEASE_{name.upper()}"
+    # A script can set the variable, or pass more options.
+    if any(variable in word for word in words) or any(word.startswith("$") for word in options):
+        return UNKNOWN
+    for one in reversed(container.get("env") or ()):
+        if one.get("name") == variable:
+            return UNKNOWN if "valueFrom" in one else str(one.get("value") or "")
+    return UNKNOWN if container.get("envFrom") else ""
