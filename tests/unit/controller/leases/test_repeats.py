@@ -103,11 +103,21 @@ def test_highest_term_stays_after_its_grant_has_left_the_history() -> None:
         (EMPTY, QuorumView(), 7),
         (again(7), replace(HEALTHY, floor=6), 7),
         (again(4), replace(HEALTHY, floor=7), 7),
+        (again(7), replace(HEALTHY, floor=7), 7),
         (again(4, "Released"), replace(HEALTHY, floor=7), None),
         (again(8), replace(HEALTHY, floor=7), None),
         (again(ERA + 1), replace(HEALTHY, era=1), None),
     ],
-    ids=["counted past", "outage", "raised too little", "old holder", "raised", "raised and held", "new era"],
+    ids=[
+        "counted past",
+        "outage",
+        "raised too little",
+        "old holder",
+        "holder of the highest term",
+        "raised",
+        "raised and held",
+        "new era",
+    ],
 )
 def test_report_lasts_until_the_terms_were_raised(
     history: LeaseHistory, quorum: QuorumView, expected: int | None
