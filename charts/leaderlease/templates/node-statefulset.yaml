@@ -74,7 +74,11 @@ spec:
         {{- if not (hasKey .podAnnotations "kubectl.kubernetes.io/default-container") }}
         kubectl.kubernetes.io/default-container: node
         {{- end }}
-        {{- with include "leaderlease.more" (dict "more" .podAnnotations) }}
+        {{- /* Velero's file system backup ignores the label that excludes a claim, and a restored disk repeats terms. */}}
+        {{- $excludes := "backup.velero.io/backup-volumes-excludes" }}
+        {{- $volumes := get .podAnnotations $excludes | default "" | toString | nospace | splitList "," }}
+        {{ $excludes }}: {{ append $volumes "data" | compact | uniq | join "," | quote }}
+        {{- with include "leaderlease.more" (dict "more" (omit .podAnnotations $excludes)) }}
         {{- . | nindent 8 }}
         {{- end }}
     spec:

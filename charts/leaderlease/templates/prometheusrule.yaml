@@ -13,6 +13,15 @@ spec:
   {{- if has .runbookURL (list "" "docs/runbooks") }}
   {{- $rules = regexReplaceAll "\n *runbook_url: .*" $rules "" }}
   {{- end }}
-  {{- replace "RUNBOOKS" (trimSuffix "/" .runbookURL) $rules | nindent 2 }}
+  {{- $spec := replace "RUNBOOKS" (trimSuffix "/" .runbookURL) $rules | fromYaml }}
+  {{- /* An AlertmanagerConfig routes only the alerts of its own namespace, so every alert needs one. */}}
+  {{- range $group := $spec.groups }}
+  {{- range $rule := $group.rules }}
+  {{- if $rule.alert }}
+  {{- $_ := set $rule "expr" (printf "label_replace(\n%s,\n\"namespace\", %q, \"namespace\", \"\")" (trim $rule.expr) $.Release.Namespace) }}
+  {{- end }}
+  {{- end }}
+  {{- end }}
+  {{- toYaml $spec | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -153,6 +153,16 @@ def test_custom_labels_and_annotations_override_the_chart_defaults(helm: Helm) -
         assert annotations.items() <= found["spec"]["template"]["metadata"]["annotations"].items()
 
 
+@pytest.mark.parametrize(("own", "expected"), first_in_ci([("cache, logs", "cache,logs,data"), ("data", "data")]))
+def test_file_system_backups_skip_the_disks_of_the_nodes(helm: Helm, own: str, expected: str) -> None:
+    key = "backup.velero.io/backup-volumes-excludes"
+    nodes = pick(helm.objects("defaults"), "StatefulSet")["spec"]
+    assert nodes["template"]["metadata"]["annotations"][key] == nodes["volumeClaimTemplates"][0]["metadata"]["name"]
+    objects = read(helm.text({"node": {"podAnnotations": {key: own, "note": "x"}}}))
+    found = pick(objects, "StatefulSet")["spec"]["template"]["metadata"]["annotations"]
+    assert (found[key], found["note"]) == (expected, "x")
+
+
 def test_every_pod_supports_custom_annotations(helm: Helm) -> None:
     """Users must be able to disable service mesh injection, or a Job or test pod may never complete."""
     pod = {"podAnnotations": {"sidecar.istio.io/inject": "false"}}
