@@ -6,6 +6,7 @@
   read the StatefulSet or the CA yet keeps the previous value.
 """
 
+import shlex
 import zlib
 from collections.abc import Iterator, Sequence
 
@@ -150,7 +151,7 @@ def _failing(nodes: NodeSet | None, old: QuorumStatus) -> list[Condition]:
         command = f"kubectl -n {nodes.namespace} patch statefulset {nodes.name} --patch-file manifests/fix-owner.yaml"
         if nodes.release:
             command = (
-                f"helm upgrade {nodes.release} charts/leaderlease -n {nodes.namespace} --reuse-values "
+                f"helm upgrade {shlex.quote(nodes.release)} charts/leaderlease -n {nodes.namespace} --reuse-values "
                 "--set node.persistence.fixOwner=true"
             )
         message = f"{names}: Permission denied on the volume, which probably ignores fsGroup. To fix it: {command}"

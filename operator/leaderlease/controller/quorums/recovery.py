@@ -14,6 +14,7 @@ Each recovery starts a new era, which is a new generation of the cluster.
   sees it.
 """
 
+import shlex
 from collections.abc import Sequence
 from typing import Final, Literal
 
@@ -140,7 +141,7 @@ def fresh_value(record: Record, origin: str) -> str:
 
 def annotate_command(quorum: str, annotation: str, value: object) -> str:
     """Return the kubectl command that sets an annotation on a LeaderQuorum."""
-    return f"kubectl annotate --overwrite leaderquorum {quorum} {annotation}={value}"
+    return shlex.join(("kubectl", "annotate", "--overwrite", "leaderquorum", quorum, f"{annotation}={value}"))
 
 
 # --- give-up (F6) --------------------------------------------------------------------------------------------

@@ -1,6 +1,7 @@
 """Messages for the log, ``/readyz`` and ``status`` that explain why a node is not voting and what to do (F1)."""
 
 import math
+import shlex
 from collections.abc import Mapping
 from typing import Final
 
@@ -159,7 +160,7 @@ def nothing_to_join(facts: Facts) -> str:
 
 def recover_command(origin: str) -> str:
     """Return the ``leaderlease quorum recover`` command line for a cluster that has lost its majority."""
-    return f"leaderlease quorum recover --give-up {origin}"
+    return f"leaderlease quorum recover --give-up {shlex.quote(origin)}"
 
 
 def _wait(facts: Facts) -> str:
