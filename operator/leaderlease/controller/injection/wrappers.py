@@ -6,7 +6,7 @@ In doubt, the pod passes. The wrapper then says the same when it starts (see ``r
 import posixpath
 import shlex
 from collections.abc import Collection, Iterator, Sequence
-from itertools import pairwise
+from itertools import islice, pairwise
 from typing import Final
 
 from leaderlease.controller.injection.places import container_path
@@ -19,6 +19,8 @@ PROGRAM: Final = "leaderlease"
 SHELLS: Final = frozenset({"sh", "ash", "bash", "dash", "zsh"})
 SCRIPT_CHARS_MAX: Final = 16 << 10
 """A longer script is not read, because the webhook must answer quickly."""
+RUNS_MAX: Final = 8
+"""How many wrappers of one container are checked, for the same reason."""
 OWN_NAMESPACE: Final = frozenset({".", "$(POD_NAMESPACE)", "$POD_NAMESPACE", "${POD_NAMESPACE}"})
 UNKNOWN: Final = "$"
 """Stands for a value that only the running container knows."""
@@ -36,7 +38,7 @@ def check_wrappers(pod: Json, *, namespace: str, endpoints: Collection[str]) -> 
     ours = {f"{space}/{name}" for space in (namespace, *OWN_NAMESPACE) for name in lease_names(pod["metadata"])}
     for container in containers_of(pod["spec"]):
         words = _words(container)
-        for options in _runs(words):
+        for options in islice(_runs(words), RUNS_MAX):
             lease = _setting(container, words, options, "lease")
             nodes = _setting(container, words, options, "endpoints")
             is_same_quorum = not nodes or any(one in endpoints for one in nodes.replace(",", " ").split())
@@ -51,8 +53,10 @@ def check_wrappers(pod: Json, *, namespace: str, endpoints: Collection[str]) -> 
 def _words(container: Json) -> list[str]:
     """Return a container's command line, with the words of a shell's script in place of that script."""
     words: list[str] = []
+    has_shell = False
     for word in map(str, (*list_at(container, ("command",)), *list_at(container, ("args",)))):
-        is_script = bool(words) and words[-1].startswith("-") and not SHELLS.isdisjoint(map(posixpath.basename, words))
+        is_script = has_shell and any(last.startswith("-") for last in words[-1:])
+        has_shell |= posixpath.basename(word) in SHELLS
         words += _split(word) if is_script and PROGRAM in word else [word]
     return words
 
