@@ -945,7 +945,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "9cbb323d0e25e862"}
+            - {name: ROLLOUT, value: "e0cff1b081a615c4"}
           resources:
             limits:
               memory: 64Mi
@@ -1183,7 +1183,7 @@ metadata:
     # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "9cbb323d0e25e862"
+    leaderlease.dev/rollout: "e0cff1b081a615c4"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -1209,6 +1209,7 @@ spec:
         app.kubernetes.io/component: node
       annotations:
         kubectl.kubernetes.io/default-container: node
+        backup.velero.io/backup-volumes-excludes: "data"
     spec:
       serviceAccountName: leaderlease-node
       # Nodes never contact the API server, so they need no token.
