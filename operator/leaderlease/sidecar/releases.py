@@ -165,7 +165,7 @@ class PendingReleases:
         try:
             if lease is None:
                 await self._client.release_for(name, term.nonce, successor)
-            elif not await lease.release(successor):
+            elif not await lease.release(successor) and lease.is_released:  # A lost lease needs no release.
                 problem = "no node confirmed it in time"
         except NotHolder:
             log.info("%s: term %d has already ended", name, term.number, extra=extra)

@@ -241,6 +241,38 @@ async def test_release_raises_only_for_permanent_locks_when_there_is_no_majority
     assert timed.remaining() == 0
     with pytest.raises(leaderlease.OutcomeUnknown):
         await sdk.call(lock.release)
+    assert (await sdk.call(timed.release), await sdk.call(lock.release)) == (False, False)
+
+
+async def test_second_release_is_true_once_a_node_has_confirmed_the_first(sdk: Async, node: FakeNode) -> None:
+    lease = await sdk.call(sdk.client.acquire, NAME, "alice")
+    asked: list[tuple[Any, wire.ReleaseRequest]] = []
+    node.answers[wire.ReleaseRequest] = lambda *request: asked.append(request)
+    assert not await sdk.call(sdk.client.release, lease, timeout=0.01)
+    assert not await sdk.call(lease.release)
+    await until_async(lambda: asked)
+    connection, request = asked[0]
+    connection.push(wire.Done(request.request, lease.term))
+    # The node answers in order.
+    await sdk.call(sdk.client.get, NAME)
+    assert await sdk.call(lease.release)
+
+
+@pytest.mark.parametrize(
+    ("how", "duration", "is_free"),
+    [("released", "1h", True), ("let_expire", "1h", False), ("lost", "1h", False), ("lost", "never", True)],
+)
+async def test_release_is_false_for_a_lease_that_is_left_to_expire(
+    sdk: Async, quorum: FakeQuorum, how: str, duration: str, is_free: bool
+) -> None:
+    lease = await sdk.call(sdk.client.acquire, NAME, "alice", duration=duration)
+    if how == "let_expire":
+        await sdk.call(sdk.client.let_expire, lease)
+    elif how == "lost":
+        await take_away(quorum, lease)
+    results = [await sdk.call(lease.release), await sdk.call(sdk.client.release, lease)]
+    await sdk.call(sdk.client.close)
+    assert [*results, await sdk.call(lease.release)] == [is_free] * 3
 
 
 async def test_another_client_can_release_a_lease_and_a_closed_one_has_nothing_to_release(
@@ -251,7 +283,7 @@ async def test_another_client_can_release_a_lease_and_a_closed_one_has_nothing_t
     first, second = [await other.call(other.client.acquire, name, "alice") for name in (NAME, "shop/second")]
     assert await sdk.call(sdk.client.release, first)
     await other.call(other.client.close)
-    assert await other.call(second.release)
+    assert (await other.call(first.release), await other.call(second.release)) == (True, False)
     assert [lease.holder is None for lease in quorum.leases.values()] == [True, False]
 
 
@@ -301,6 +333,7 @@ async def test_h23_lease_expires_if_the_wait_for_the_work_is_interrupted(
     with pytest.raises(asyncio.CancelledError):
         await task
     await until_async(lambda: lease.lost.is_set() and not node.connections[0].tenures.nonces)
+    assert not await sdk.call(lease.release)
     assert quorum.lease(NAME).holder is not None
 
 
