@@ -2,9 +2,11 @@
 
 import json
 import shlex
+from itertools import chain
 
 from leaderlease.diagnosis.facts import Facts, PodFacts
 from leaderlease.parsing.times import format_duration
+from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, Spec
 
 
@@ -43,20 +45,34 @@ def patch(facts: Facts, **spec: object) -> str:
     return kubectl(facts, "patch", "leaderlease", facts.short_name, "--type=merge", "-p", change)
 
 
-def declare(facts: Facts, spec: Spec) -> str:
-    """Return the command that declares ``spec``, or an empty string if no flags can express it.
+def declare_options(spec: Spec, before: Spec | None) -> dict[str, tuple[str, ...]]:
+    """Return the options that ``declare`` needs to turn ``before`` into ``spec``, by field.
 
-    ``declare`` resets each omitted setting, so the command repeats them all.
+    These are all that differ from their default in either declaration, because ``declare`` refuses to omit one.
     """
-    if facts.is_kubectl or spec.service_accounts or spec.pods is not None or spec.source:
-        return ""
-    words = ["declare", facts.parent, "--duration", format_duration(spec.duration_ms)]
-    if spec.is_set:
-        words += ["--keys"] if spec.keys else ["--shards", str(spec.shards)]
+    plain = Spec(DURATION_DEFAULT_MS)
+    options: dict[str, tuple[str, ...]] = {
+        "duration_ms": ("--duration", format_duration(spec.duration_ms)),
+        "keys": ("--keys",),
+        "shards": ("--shards", str(spec.shards)),
+    }
     for field in (LOCK_DELAY, MODE, *EXTRA_FIELDS):
-        if (value := field.format(getattr(spec, field.attribute))) != field.default:
-            words += ["--" + field.name.replace("_", "-"), value]
-    if spec.identities:
-        # Only a JSON list keeps commas and semicolons within an identity.
-        words += ["--identity", json.dumps(spec.identities, ensure_ascii=False)]
+        options[field.attribute] = ("--" + field.name.replace("_", "-"), field.format(getattr(spec, field.attribute)))
+    # Only a JSON list keeps commas and semicolons within an identity.
+    is_printable = all(identity.isprintable() for identity in spec.identities)
+    listed = ("--identity", json.dumps(spec.identities, ensure_ascii=not is_printable))
+    options["identities"] = listed if spec.identities else ("--remove", "identities")
+    return {
+        field: words
+        for field, words in options.items()
+        if any(getattr(one, field) != getattr(plain, field) for one in (spec, before or plain))
+    }
+
+
+def declare(facts: Facts, spec: Spec) -> str:
+    """Return the command that declares ``spec``, or an empty string if a program manages the declaration."""
+    if facts.is_kubectl or spec.source:
+        return ""
+    options = {"duration_ms": ("--duration", format_duration(spec.duration_ms))} | declare_options(spec, facts.spec)
+    words = ("declare", facts.parent, *chain.from_iterable(options.values()))
     return own(facts, *words)

@@ -15,6 +15,7 @@ from leaderlease.client.queries import declare_spec
 from leaderlease.wire.spec import Spec
 from support.commands import Cli
 from support.endpoints import declare
+from support.refusals import refused
 
 EVERYTHING: dict[str, Any] = {
     "duration": "90s",
@@ -105,11 +106,11 @@ def test_l21_commands_keep_replaces_of_the_declaration_that_they_change(
     assert (applied.code, applied.err, opened.declaration(KEPT).spec) == (0, "", Spec(30_000, replaces=SERVED))
 
 
-def test_declaration_that_no_endpoint_can_use_is_still_accepted_and_clears_replaces(
-    opened: blocking.Client, ask: Cli
-) -> None:
-    declared = ask("declare", KEPT, "--duration", "never")
-    assert (declared.code, SERVED in declared.err, opened.declaration(KEPT).spec) == (0, True, Spec(None))
+def test_declare_clears_replaces_only_if_it_is_told_to(opened: blocking.Client, ask: Cli) -> None:
+    refused(ask("declare", KEPT, "--duration", "never"), 2, (SERVED, "--remove replaces"))
+    assert opened.declaration(KEPT).spec == Spec(16_000, replaces=SERVED)
+    assert ask("declare", KEPT, "--duration", "16s", "--remove", "replaces").code == 0
+    assert opened.declaration(KEPT).spec == Spec(16_000)
 
 
 def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:

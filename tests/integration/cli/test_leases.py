@@ -163,7 +163,6 @@ def test_declare_sets_duration_and_allowed_identities(ask: Cli, endpoints: str) 
 
 
 def test_declare_stores_preference_and_renewal_timing(ask: Cli, endpoints: str) -> None:
-    """A later declaration without options resets the preference."""
     options = ["--renew-deadline", "20s", "--retry-period", "200ms", "--preference", "ordinal", "--no-failback", "24h"]
     ran = ask("declare", "ops/c", "--duration", LONG_LEASE, *options)
     names(ran.out, "20s", "200ms", "Ordinal", "24h", "Active")
@@ -173,24 +172,12 @@ def test_declare_stores_preference_and_renewal_timing(ask: Cli, endpoints: str) 
         assert (declared.preference, declared.no_failback_ms) == ("Ordinal", 86_400_000)
         with client.acquire("ops/c", "pod-0") as lease:
             assert lease.term == 1
-    assert json.loads(ask("declare", "ops/c", "-o", "json").out)["preference"] == "None"
-
-
-def test_declare_warns_about_the_settings_that_it_resets(ask: Cli, endpoints: str) -> None:
-    with blocking.connect(endpoints) as client:
-        client.declare("ops/reset", duration="20s", lock_delay="2s", identities=["a", "b"], service_accounts=["web"])
-    ran = ask("declare", "ops/reset", "--mode", "Paused", "--lock-delay", "0")
-    assert (ran.code, "--lock-delay" in ran.err) == (0, False)
-    names(ran.err, "--duration 20s", "--identity a,b", "service_accounts web")
-    assert ask("declare", "ops/reset", "--mode", "Active").err == ""
 
 
 @pytest.mark.parametrize("flag", ["--retry-period", "--renew-deadline", "--lock-delay", "--no-failback"])
-def test_declare_warns_about_a_time_that_is_rounded_to_zero(ask: Cli, flag: str) -> None:
-    ran = ask("declare", "ops/rounded", flag, "0.1ms")
-    assert ran.code == 0
-    names(ran.err, flag, "0.1ms")
-    assert ask("declare", "ops/rounded", flag, "0ms").err == ""
+def test_declare_refuses_a_time_that_would_be_rounded_to_zero(ask: Cli, flag: str) -> None:
+    refused(ask("declare", "ops/rounded", flag, "0.1ms"), 2, (flag, "'0.1ms'"))
+    assert ask("declare", "ops/rounded", flag, "0ms").code == 0
 
 
 def test_withdraw_warns_unless_the_lease_is_declared(ask: Cli) -> None:
