@@ -292,8 +292,9 @@ spec:
                                   maxLength: 63
                     serviceAccountNames:
                       type: array
+                      minItems: 1
                       maxItems: 32
-                      description: 'Service accounts of this namespace whose pods can lead. Empty or missing: all.'
+                      description: 'Service accounts of this namespace whose pods can lead. Omit the field to admit all.'
                       x-kubernetes-list-type: set
                       items:
                         type: string

@@ -210,7 +210,7 @@ async def test_lease_uses_the_settings_passed_to_declare(client: Client) -> None
         lock_delay="1s",
         identities=["alice"],
         mode="Active",
-        service_accounts=[],
+        service_accounts=["billing"],
         pods=None,
         source="compat",
         renew_deadline="20s",

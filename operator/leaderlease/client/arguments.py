@@ -84,6 +84,24 @@ def lines(values: object, field: str) -> tuple[str, ...]:
     return tuple(line(value, field) for value in parse_items(values, field))
 
 
+class _Everybody(tuple[str, ...]):
+    """An empty list that is known to mean "no restriction", unlike one that a program has computed."""
+
+    __slots__ = ()
+
+
+EVERYBODY: Final[tuple[str, ...]] = _Everybody()
+"""The default of a restriction, and its value in a declaration that was read, so that it can be declared again."""
+
+
+def restriction(values: object, field: str) -> tuple[object, ...]:
+    """Return the items of a list that restricts a lease. An empty one is refused, because it would admit everybody."""
+    items = parse_items(values, field)
+    if not items and not isinstance(values, _Everybody):
+        refuse(field, [], "a list of at least one name; omit it to admit everybody")
+    return items
+
+
 def client_name(value: object) -> str:
     """Validate the client name shown in node logs, truncating it if necessary. None becomes an empty string."""
     return line(value or "", "name")[:TEXT_CHARS_MAX]

@@ -97,11 +97,12 @@ def split_documents(text: str) -> Iterator[str]:
         yield text[begin:end]
 
 
-def read_documents(text: str, what: str) -> Iterator[Document]:
+def read_documents(text: str, what: str, *, allows_empty: bool = True) -> Iterator[Document]:
     """Read a stream of YAML documents or JSON objects.
 
     Args:
         what: Name of the stream in errors.
+        allows_empty: Whether a value may be missing in YAML, which reads that as null.
 
     Raises:
         ConfigError: A document is not valid, or exceeds a limit.
@@ -109,7 +110,7 @@ def read_documents(text: str, what: str) -> Iterator[Document]:
     line, position = 1, 0
     try:
         for section in split_documents(text):
-            for piece, value, is_ignored in _read_section(section):
+            for piece, value, is_ignored in _read_section(section, allows_empty=allows_empty):
                 if piece:
                     yield Document(piece, line, value, is_ignored)
                 line, position = line + piece.count("\n"), position + len(piece)
@@ -118,7 +119,7 @@ def read_documents(text: str, what: str) -> Iterator[Document]:
         raise ConfigError(f"{what}, line {line}: {error}") from error
 
 
-def _read_section(section: str) -> Iterator[tuple[str, Any, bool]]:
+def _read_section(section: str, *, allows_empty: bool) -> Iterator[tuple[str, Any, bool]]:
     """Parse one section of a stream, and yield ``(text, value, is_ignored)`` for each segment.
 
     Error positions are relative to the end of the most recently yielded text.
@@ -136,11 +137,11 @@ def _read_section(section: str) -> Iterator[tuple[str, Any, bool]]:
         position = after
         is_ignored = section.startswith("---")
     for mark in _END.finditer(section, position):
-        yield from _read_yaml(section[position : mark.start()], is_ignored=is_ignored)
+        yield from _read_yaml(section[position : mark.start()], is_ignored=is_ignored, allows_empty=allows_empty)
         yield mark[0], None, False
         position = mark.end()
         is_ignored = True
-    yield from _read_yaml(section[position:], is_ignored=is_ignored)
+    yield from _read_yaml(section[position:], is_ignored=is_ignored, allows_empty=allows_empty)
 
 
 def _read_json(text: str, position: int, *, is_ignored: bool = False) -> tuple[Json, int, int] | None:
@@ -165,12 +166,12 @@ def _read_json(text: str, position: int, *, is_ignored: bool = False) -> tuple[J
     return None if value is None else (value, start, end)
 
 
-def _read_yaml(text: str, *, is_ignored: bool) -> Iterator[tuple[str, Any, bool]]:
+def _read_yaml(text: str, *, is_ignored: bool, allows_empty: bool) -> Iterator[tuple[str, Any, bool]]:
     if _FILLER.fullmatch(text):
         yield text, None, False
         return
     try:
-        tree = read_tree(text, has_parts=False)
+        tree = read_tree(text, has_parts=False, allows_empty=allows_empty)
     except Unreadable as error:
         if not is_ignored:
             raise _as_json_error(text, error) from error
@@ -205,16 +206,18 @@ def _end_of(pattern: re.Pattern[str], text: str, position: int) -> int:
     return found.end() if found else position
 
 
-def load(text: str, what: str) -> Any:
+def load(text: str, what: str, *, allows_empty: bool = True) -> Any:
     """Parse a single YAML or JSON document and return its content.
 
     Args:
         what: The name of the input, for error messages.
+        allows_empty: See :func:`read_documents`.
 
     Raises:
         ConfigError: The input is invalid, exceeds a limit, or contains more than one document.
     """
-    found = [one for one in read_documents(text, what) if one.value is not None or one.is_ignored]
+    documents = read_documents(text, what, allows_empty=allows_empty)
+    found = [one for one in documents if one.value is not None or one.is_ignored]
     if len(found) > 1:
         raise ConfigError(f"{what}, line {found[1].line_of()}: found a second document, but only one is allowed")
     return found[0].value if found else None

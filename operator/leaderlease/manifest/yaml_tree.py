@@ -96,11 +96,12 @@ class Tree:
     end: int
 
 
-def read_tree(text: str, *, has_parts: bool = True) -> Tree:
+def read_tree(text: str, *, has_parts: bool = True, allows_empty: bool = True) -> Tree:
     """Parse the first YAML document in ``text``.
 
     Args:
         has_parts: Whether to store child nodes. If false, only the values are stored, which uses far less memory.
+        allows_empty: Whether a key or a dash may lack its value, which then is null.
 
     Raises:
         Unreadable: The text is not valid YAML or exceeds a limit.
@@ -110,7 +111,7 @@ def read_tree(text: str, *, has_parts: bool = True) -> Tree:
     errors = []
     for parser in (_FastParser, _TolerantParser):
         try:
-            return _Builder(text, has_parts).build(parser)
+            return _Builder(text, has_parts=has_parts, allows_empty=allows_empty).build(parser)
         except yaml.MarkedYAMLError as error:
             errors.append(error)
             if not isinstance(error, yaml.scanner.ScannerError) and len(text) > SECOND_TRY_CHARS_MAX:
@@ -144,9 +145,10 @@ class _Open:
 
 
 class _Builder:
-    def __init__(self, text: str, has_parts: bool) -> None:
+    def __init__(self, text: str, *, has_parts: bool, allows_empty: bool) -> None:
         self._text = text
         self._has_parts = has_parts
+        self._allows_empty = allows_empty
         self._anchors: dict[str, Node] = {}
         self._aliases: list[Node] = []
         self._aliased_values = 0
@@ -176,6 +178,8 @@ class _Builder:
 
     def _scalar(self, event: yaml.ScalarEvent) -> Node:
         start, end = _span(event)
+        if not (self._allows_empty or event.value or event.style):
+            self._refuse_empty()
         try:
             value = read_scalar(event.value, event.tag, is_plain=not event.style)
         except ValueError as error:
@@ -185,6 +189,12 @@ class _Builder:
         if event.anchor is not None:
             self._anchors[event.anchor] = node
         return node
+
+    def _refuse_empty(self) -> None:
+        """Raise an error that points to the nearest key."""
+        for one in reversed(self._open):
+            if one.key is not None:
+                raise Unreadable(one.key.start, f"{_key(one.key)}: a value is empty; write it, or omit the field")
 
     def _begin(self, event: yaml.CollectionStartEvent) -> None:
         start, first = _span(event)

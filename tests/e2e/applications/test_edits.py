@@ -50,7 +50,7 @@ def test_edits_to_the_leaderlease_spec_take_effect(deploy: Deploy) -> None:
     assert kube.DURATION_S < (after.until - after.asked) / 1000 <= LONGER_S
     app.wait_ready()
 
-    nobody, anybody = ({"candidates": {"serviceAccountNames": names}} for names in (["nobody"], []))
+    nobody, anybody = ({"candidates": {"serviceAccountNames": names}} for names in (["nobody"], None))
     for edit, undo in ((nobody, anybody), ({"mode": "Paused"}, {"mode": "Active"})):
         leader, began = app.leader(), boottime_ms()
         app.patch(edit)

@@ -1,6 +1,7 @@
 """Backing up and restoring lease declarations with ``leaderlease declarations``, against real nodes."""
 
 import asyncio
+import copy
 import io
 import json
 from collections.abc import Iterator
@@ -9,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from leaderlease import LeaseRefused, blocking, connect
+from leaderlease import ConfigError, LeaseRefused, blocking, connect
 from leaderlease.cli.declarations import REQUESTS_MAX
 from leaderlease.client.queries import declare_spec
 from leaderlease.wire.spec import Spec
 from support.commands import Cli
 from support.endpoints import declare
-from support.refusals import refused
+from support.refusals import raises, refused
 
 EVERYTHING: dict[str, Any] = {
     "duration": "90s",
@@ -134,6 +135,8 @@ def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch
         ({"name": "refused/x", "duration_ms": 1_000, "identity": ["a"]}, "unknown field 'identity'"),
         ({"name": "refused/x", "duration_ms": 1_000, "renew_deadline_ms": 2_000}, "renew_deadline"),
         ({"name": "refused/x", "duration_ms": 1_000, "lock_delay_ms": 5}, "lock_delay"),
+        ({"name": "refused/x", "duration_ms": 1_000, "identities": []}, "identities"),
+        ({"name": "refused/x", "duration_ms": 1_000, "service_accounts": []}, "service_accounts"),
     ],
 )
 def test_nothing_is_applied_if_the_file_contains_an_invalid_item(
@@ -144,6 +147,40 @@ def test_nothing_is_applied_if_the_file_contains_an_invalid_item(
     ran = ask("declarations", "--apply", file)
     assert (ran.code, "item 2" in ran.err, why in ran.err) == (2, True, True), ran.err
     assert "refused/" not in ask("declarations", "-o", "name").out
+
+
+def test_empty_value_of_any_field_is_refused(ask: Cli, tmp_path: Path) -> None:
+    """A template leaves one for an unset variable. YAML reads it as null: a permanent lock, or every pod."""
+    file = tmp_path / "backup.yaml"
+    for field in ("name", *Spec.__struct_fields__):
+        for item in (
+            f"name: refused/x\n  duration_ms: 1000\n  {field}: # unset",
+            f'{{"name": "refused/x", "duration_ms": 1000,\n\n  "{field}": }}',
+        ):
+            file.write_text(f"items:\n- {item}\n")
+            refused(ask("declarations", "--apply", file), 2, ("line 4", field))
+    assert "refused/" not in ask("declarations", "-o", "name").out
+
+
+def test_null_still_declares_a_permanent_lock_for_every_pod(ask: Cli, endpoints: str, tmp_path: Path) -> None:
+    (tmp_path / "file").write_text("items:\n- {name: explicit/a, duration_ms: null, pods: ~, source: ''}\n")
+    assert ask("declarations", "--apply", tmp_path / "file").code == 0
+    with blocking.connect(endpoints) as client:
+        assert client.declaration("explicit/a").spec == Spec(None)
+
+
+@pytest.mark.parametrize("field", ["identities", "service_accounts"])
+def test_sdk_refuses_an_empty_list_unless_it_was_read_from_a_declaration(endpoints: str, field: str) -> None:
+    name = f"empty/{field.replace('_', '-')}"
+    with blocking.connect(endpoints) as client:
+        for empty in ([], (), set(), iter(())):
+            with raises(ConfigError, field):
+                client.declare(name, **{field: empty})
+        assert client.declaration(name).spec is None
+        client.declare(name)
+        for spec in (client.declaration(name).spec, copy.deepcopy(client.declared(name)[name])):
+            client.declare(name, mode="Paused", **{field: getattr(spec, field)})
+        assert client.declaration(name).spec == Spec(3_000, mode="Paused")
 
 
 @pytest.mark.parametrize("text", [None, "", "NAME  DURATION\n", "items: {", "[]"])

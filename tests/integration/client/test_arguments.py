@@ -43,7 +43,7 @@ VALID: dict[str, Any] = {
     "recent": False,
     "renew_deadline": 0,
     "retry_period": 0,
-    "service_accounts": [],
+    "service_accounts": ["billing"],
     "shards": 0,
     "since": 0,
     "source": "",
@@ -213,6 +213,8 @@ def test_connect_either_accepts_an_argument_or_names_it_in_a_config_error(
         (lambda c: c.list(5), "prefix"),
         (lambda c: c.declare(NAME, identities=[5]), "identities"),
         (lambda c: c.declare(NAME, identities="alice"), "identities"),
+        (lambda c: c.declare(NAME, identities=[]), "identities"),
+        (lambda c: c.declare(NAME, service_accounts=[]), "service_accounts"),
         (lambda c: c.try_acquire(NAME, "alice", timeout="soon"), "timeout"),
     ],
 )

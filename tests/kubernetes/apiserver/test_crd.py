@@ -100,6 +100,7 @@ BAD_LEASES: list[tuple[Any, str | tuple[str, ...]]] = [
     (expression(key="a,b", operator="NotIn", values=["x"]), ('"a,b"', "label key")),
     (expression(key="app", operator="NotIn", values=["x", "canary,test"]), ('"app"', "label value")),
     (expression(key="app", operator="NotIn", values=[" "]), ('"app"', "label value")),
+    ({"candidates": {"serviceAccountNames": []}}, "serviceAccountNames"),
     ({"candidates": {"serviceAccountNames": [""]}}, "serviceAccountNames"),
     ({"candidates": {"serviceAccountNames": [None]}}, "serviceAccountNames"),
     ({"candidates": {"serviceAccountNames": ["a,b"]}}, "serviceAccountNames"),
