@@ -257,7 +257,7 @@ def sidecar_memory(scale: float) -> None:
     """Measure a sidecar whose application keeps asking."""
 
     def measure(label: str, option: str, path: str, holds_all: Callable[[Any], bool]) -> None:
-        process, port = site.start_sidecar(site.quorum.endpoints, option)
+        process, port = site.start_sidecar(site.quorum.endpoints, option, "--app-port=none")
 
         def ask() -> bool:
             with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=WAIT_MAX_S) as answer:

@@ -18,7 +18,7 @@ from support.durations import LONG_LEASE
 from support.sidecars import Sidecar, ask
 from support.waiting import until
 
-SETS = ("--namespace", "shop", "--locks", "jobs", "--locks", "undeclared", "--shards", "queues")
+SETS = ("--namespace", "shop", "--locks", "jobs", "--locks", "undeclared", "--shards", "queues", "--app-port=none")
 OF_SETS = r"leaderlease_(locks?|shards|parts)_"
 """Matches the metrics that exist only with sets."""
 REFUSALS = [

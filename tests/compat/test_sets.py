@@ -73,7 +73,7 @@ def test_keys_and_shards_keep_their_terms_in_a_rolling_upgrade_and_sidecars_of_b
         assert until_owner_of(first, 4) == before
         assert first.ask("POST", f"/v1/locks/{lock['id']}/refresh").status == 200
 
-        second = shell.sidecar("new", "--locks", "shop/jobs", "--shards", NAME)
+        second = shell.sidecar("new", "--locks", "shop/jobs", "--shards", NAME, "--app-port", "none")
         kept = until_owner_of(first, 2)
         for shard in before.keys() - kept:
             assert first.ask("POST", f"/v1/leases/queues/release?shard={shard}&term={before[shard]}").status == 200

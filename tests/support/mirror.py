@@ -51,7 +51,7 @@ class World:
         """Delete a LeaderLease."""
         self.api.request("DELETE", f"{GROUP}/namespaces/{self.namespace}/leaderleases/{name}")
 
-    def pod(self, name: str, ip: str, **labels: str) -> str:
+    def pod(self, name: str, ip: str, *beside: dict[str, str], **labels: str) -> str:
         """Create a pod, mark it as running and ready as a kubelet would, and return its UID."""
         path = f"/api/v1/namespaces/{self.namespace}/pods"
         labels = {"leaderlease.dev/inject": "billing", "app": "billing", **labels}
@@ -62,7 +62,7 @@ class World:
                 "apiVersion": "v1",
                 "kind": "Pod",
                 "metadata": {"name": name, "labels": {key.replace("__", "/"): value for key, value in labels.items()}},
-                "spec": {"nodeName": "node-1", "containers": [{"name": "app", "image": "app"}]},
+                "spec": {"nodeName": "node-1", "containers": [{"name": "app", "image": "app"}, *beside]},
             },
         )
         ready = {"type": "Ready", "status": "True"}

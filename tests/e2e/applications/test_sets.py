@@ -1,5 +1,6 @@
 """The examples of shards and of locks by key. No two pods may ever work on one shard or key."""
 
+import contextlib
 import json
 import os
 import re
@@ -113,6 +114,26 @@ def test_pods_share_shards_evenly_and_take_turns_with_a_lock(examples: Examples)
     one, other = examples.pods("reporters")
     kube.until("both pods have held the lock", lambda: {one, other} <= {reign.pod for reign in examples.reigns()})
     kube.until("a pod is told who holds the lock", lambda: re.search(rf" 423 .*{other}", examples.log(one)))
+
+
+@pytest.mark.slow
+def test_shards_leave_a_pod_without_a_port_while_its_application_crashes(examples: Examples) -> None:
+    old = examples.pods()
+    no_probe = [{"op": "remove", "path": "/spec/template/spec/containers/0/readinessProbe"}]
+    examples.kubectl("patch", "deploy/workers", "--type=json", "-p", json.dumps(no_probe))
+    examples.kubectl("rollout", "status", "deploy/workers", "--timeout=120s")
+    kube.until("the old pods are gone", lambda: not old.keys() & examples.pods().keys(), poll_s=POLL_S)
+    examples.wait_for_shares(5, 5, 6)
+    uid = min(examples.pods().values())
+
+    def crash_and_look() -> bool:
+        if (pid := process_in(uid, "/app/app.py")) is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        return sorted(examples.shares().values()) == [8, 8]
+
+    kube.until("the other pods work on all shards", crash_and_look, poll_s=POLL_S)
+    examples.wait_for_shares(5, 5, 6)
 
 
 @pytest.mark.slow

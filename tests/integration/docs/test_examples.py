@@ -139,7 +139,7 @@ def test_example_says_that_its_sidecar_is_missing_and_works_once_it_runs(file: s
     options, success = {
         "billing.yaml": (("--lease", "billing"), "I lead"),
         "locks.yaml": (("--locks", "jobs"), "I hold report-42"),
-        "shards.yaml": (("--shards", "queues"), "I own [0, 1]"),
+        "shards.yaml": (("--shards", "queues", "--app-port", "none"), "I own [0, 1]"),
     }[file]
     address = f"127.0.0.1:{free_ports(1)[0]}"
     program, sidecar = Program("example", tmp_path / "example.log"), Program("sidecar", tmp_path / "sidecar.log")

@@ -107,7 +107,7 @@ def test_every_route_and_method_is_documented(sidecars: Sidecars) -> None:
 def check_shards(quorum: LocalQuorum, sidecars: Sidecars, expect: Callable[..., Any]) -> None:
     with blocking.connect(quorum.endpoints) as client:
         client.declare("test/queues", duration=LONG_LEASE, shards=1)
-    owner = sidecars.start("owner", "queues", "--shards", "queues")
+    owner = sidecars.start("owner", "queues", "--shards", "queues", "--app-port=none")
     (held,) = until("the shard has an owner", lambda: owner.ask("GET", "/v1/shards/queues").json["owners"])
     expect(200, owner.port, SHARDS, name="test/queues")
     expect(404, owner.port, SHARDS)

@@ -64,7 +64,9 @@ def test_documented_program_and_sidecar_own_shards(tmp_path):
     with running(tmp_path, sys.executable, "-c", block("shards.md", "python", "client.shards")) as program:
         until("it works on all", lambda: all(f"shard {shard} of 16" in program.output for shard in range(16)))
         assert "alice" in type_in(shown("shards.md", "leaderlease why"))
-        answer = sidecar_answer(tmp_path, "shards.md", "--shards", "shop/queues", having="remaining_ms")
+        answer = sidecar_answer(
+            tmp_path, "shards.md", "--shards", "shop/queues", "--app-port=none", having="remaining_ms"
+        )
     documented = json.loads(block("shards.md", "json"))
     assert answer.keys() == documented.keys()
     assert [answer[key][0].keys() for key in ("mine", "owners")] == [

@@ -188,7 +188,7 @@ def test_sidecar_takes_and_releases_a_shard(
     other.declare(name, duration=LONG_S, shards=2)
     lease = other.acquire(f"{name}/1", "alice")
     with closing(Sidecars(tmp_path, bad.quorum.endpoints)) as sidecars:
-        sidecar = sidecars.start("pod", short, "--shards", short)
+        sidecar = sidecars.start("pod", short, "--shards", short, "--app-port=none")
 
         def terms() -> dict[int, int]:
             return {one["shard"]: one["term"] for one in sidecar.ask("GET", f"/v1/shards/{short}").json["mine"]}

@@ -282,6 +282,7 @@ def test_sidecar_without_reachable_nodes_serves_api_and_exits_cleanly(sidecars: 
         (("--lease", "a", "--health", "tcp://h:1", "--health-period", "0"), ("--health-period", "0")),
         (("--lease", "a", "--drain", "health"), ("--drain", "'health'")),
         (("--lease", "a", "--drain", "soon"), ("--drain", "'soon'", "health")),
+        (("--shards", "shop/a"), ("--shards", "shop/a", "--app-port none")),
         (("--lease", "a", "--stale-after", "0"), ("--stale-after", "0")),
         (("--lease", "a", "--tls-cert", "x.pem"), "--tls-ca"),
         (("--lease", "a", "--tls-ca", "/nonexistent.pem"), ("--tls-ca", "/nonexistent.pem")),
@@ -297,7 +298,7 @@ def test_invalid_option_exits_2_with_one_line_error(
 ) -> None:
     from leaderlease.cli import main
 
-    for variable in ("POD_NAME", "POD_NAMESPACE", "LEADERLEASE_ENDPOINTS"):
+    for variable in ("POD_NAME", "POD_NAMESPACE", "POD_UID", "KUBERNETES_SERVICE_HOST", "LEADERLEASE_ENDPOINTS"):
         monkeypatch.delenv(variable, raising=False)
     monkeypatch.setattr("leaderlease.cli.sidecar.log_to_stderr", lambda level: None)
     code = main(["sidecar", *options])

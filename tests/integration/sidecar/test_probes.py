@@ -123,7 +123,9 @@ def test_sidecar_that_takes_no_more_shards_is_ready_only_while_it_owns_one(
 ) -> None:
     with blocking.connect(nodes.endpoints) as client:
         client.declare("test/leaving", duration=LONG_LEASE, shards=1)
-    sidecar = Sidecar(sidecars.directory, "pod-a", ("--shards", "test/leaving", "--endpoints", sidecars.endpoints))
+    sidecar = Sidecar(
+        sidecars.directory, "pod-a", ("--shards", "test/leaving", "--app-port=none", "--endpoints", sidecars.endpoints)
+    )
     try:
         sidecar.start()
         [shard] = until("it owns the shard", lambda: sidecar.ask("GET", "/v1/shards/leaving").json["mine"])

@@ -23,6 +23,7 @@ from support.application import Application
 from support.durations import LONG_LEASE
 from support.pods import INJECTION, make
 from support.sidecars import Sidecar, Sidecars, ask
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 
 
@@ -47,9 +48,9 @@ def release(sidecar: Sidecar, name: str, shard: int, term: int) -> int:
 
 def test_shards_move_to_a_new_sidecar_and_return_when_it_terminates(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     declare(nodes, "moving", 4)
-    first = sidecars.start("pod-a", "moving", "--shards", "moving", "--listen-pod", "127.0.0.1:0")
+    first = sidecars.start("pod-a", "moving", "--shards", "moving", "--app-port=none", "--listen-pod", "127.0.0.1:0")
     before = until_owned(first, "moving", 4)
-    second = sidecars.start("pod-b", "beside", "--shards", "moving", "--max-remaining", "1s")
+    second = sidecars.start("pod-b", "beside", "--shards", "moving", "--app-port=none", "--max-remaining", "1s")
     drained = before.keys() - until_owned(first, "moving", 2).keys()
     assert not status(second, "moving")["mine"]
     metrics = first.ask("GET", "/metrics").body.decode()
@@ -96,7 +97,7 @@ def test_crash_releases_256_shards_and_a_stream_gets_every_event(
 @pytest.mark.slow
 def test_injected_volume_has_room_for_the_file_of_the_largest_sets(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     declare(nodes, "large", SHARDS_MAX)
-    sidecar = sidecars.start("p" * 200, "large", "--shards", "large")
+    sidecar = sidecars.start("p" * 200, "large", "--shards", "large", "--app-port=none")
     until_owned(sidecar, "large", SHARDS_MAX)
     until("the file has all owners", lambda: sidecar.file.read_text().count('"name"') == SHARDS_MAX)
     pod = inject(make("s0", shards=",".join(f"s{n}" for n in range(LEASES_MAX))), INJECTION)
@@ -105,13 +106,26 @@ def test_injected_volume_has_room_for_the_file_of_the_largest_sets(nodes: LocalQ
     assert quantity(volume["emptyDir"]["sizeLimit"]) > versions * LEASES_MAX * sidecar.file.stat().st_size
 
 
+@pytest.mark.parametrize(
+    "variables",
+    first_in_ci([{"KUBERNETES_SERVICE_HOST": "127.0.0.1"}, {"POD_UID": "uid"}, {"LEADERLEASE_APP_PORT": "none"}]),
+    ids=str,
+)
+def test_sidecar_in_a_pod_or_with_an_explicit_choice_needs_no_port(
+    sidecars: Sidecars, variables: dict[str, str]
+) -> None:
+    sidecar = sidecars.make("pod-a", "portless", "--shards", "portless")
+    sidecar.variables |= variables
+    assert status(sidecar.start(), "portless")["lease"] == "test/portless"
+
+
 def test_terminating_sidecar_leaves_its_seat_and_keeps_its_shards_until_the_application_ends(
     nodes: LocalQuorum, sidecars: Sidecars
 ) -> None:
     declare(nodes, "ending", 2)
     with closing(Application().start()) as application, blocking.connect(nodes.endpoints) as client:
         drain = f"tcp://127.0.0.1:{application.port}"
-        sidecar = sidecars.start("pod-a", "ending", "--shards", "ending", "--drain", drain)
+        sidecar = sidecars.start("pod-a", "ending", "--shards", "ending", "--app-port=none", "--drain", drain)
         owned = until_owned(sidecar, "ending", 2)
         sidecar.signal(signal.SIGTERM)
         until("the seat is vacant", lambda: client.get("test/ending/seat-0").holder is None)
@@ -131,7 +145,7 @@ def test_code_for_shards_is_not_imported_by_default() -> None:
 def test_sidecar_reports_that_a_name_has_another_kind(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     with blocking.connect(nodes.endpoints) as client:
         client.declare("test/keyed", keys=True)
-    sidecar = sidecars.start("pod-a", "keyed", "--shards", "keyed")
+    sidecar = sidecars.start("pod-a", "keyed", "--shards", "keyed", "--app-port=none")
     until("it has read the declaration", lambda: "not a set of shards" in status(sidecar, "keyed")["reason"])
     assert status(sidecar, "keyed")["cause"] == "SetMismatch"
 
@@ -140,9 +154,9 @@ def test_sidecar_reports_that_a_name_has_another_kind(nodes: LocalQuorum, sideca
 def test_restarted_sidecar_reports_that_its_former_shards_must_expire(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     declare(nodes, "again", SHARDS_MAX)
     identity = "p" * 63
-    first = sidecars.start(identity, "again", "--shards", "again")
+    first = sidecars.start(identity, "again", "--shards", "again", "--app-port=none")
     until_owned(first, "again", SHARDS_MAX)
     first.kill()
-    second = sidecars.start(identity, "again", "--shards", "again")
+    second = sidecars.start(identity, "again", "--shards", "again", "--app-port=none")
     until("it has listed the owners", lambda: len(status(second, "again")["owners"]) == SHARDS_MAX)
     assert "expire" in parse_report(second.ask("GET", "/v1/shards/again").body, is_shards=True).reason

@@ -156,6 +156,21 @@ def test_p17_owner_is_asked_to_step_down(
         assert not any(lease.ending.is_set() for lease in kept)
 
 
+def test_p17_pod_whose_application_has_exited_is_asked_only_for_its_seat(
+    world: World, own_operator: Replica, client: Client
+) -> None:
+    world.pod("a", "10.0.0.1", {"name": "leaderlease", "image": "agent"})
+    name = create(world, shards=1)
+    seat, shard = (client.acquire(f"{name}/{part}", "a") for part in ("seat-0", "0"))
+    other = client.acquire(f"{name}/seat-1", "b")
+    state = {"terminated": {"exitCode": 1}}
+    app = {"name": "app", "image": "app", "imageID": "", "ready": False, "restartCount": 0, "state": state}
+    path = f"/api/v1/namespaces/{world.namespace}/pods/a/status"
+    world.api.request("PATCH", path, {"status": {"containerStatuses": [app]}}, content=MERGE)
+    until("it is asked", seat.ending.is_set)
+    assert not any(lease.ending.is_set() for lease in (shard, other))
+
+
 @pytest.mark.slow
 def test_cause_names_a_drain_that_hangs_until_it_ends(world: World, own_operator: Replica, client: Client) -> None:
     name = create(world, shards=2)

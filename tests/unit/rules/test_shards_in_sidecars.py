@@ -14,7 +14,7 @@ from leaderlease.sidecar import agent, file, signs
 from leaderlease.sidecar.api.leases import Api
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.lease import events
-from leaderlease.sidecar.shards.owner import REST_MS
+from leaderlease.sidecar.shards.owner import ABSENT_MS, REST_MS
 from support.holder_fixtures import virtual_time
 from support.served import ServedCluster, endpoint
 from support.slow_disk import SlowDisk
@@ -332,6 +332,40 @@ async def test_p17_application_that_has_not_opened_its_port_gets_no_seat(unstart
     await asyncio.sleep(SETTLE_S)
     assert not await unstarted.held()
     assert "--app-port" in unstarted.document()["reason"]
+
+
+async def test_p17_request_for_the_seat_ends_the_shards_until_the_application_asks_again(pod: Pod) -> None:
+    assert len(pod.mine()) == 4
+    await pod.admin.step_down(f"{NAME}/seat-0", "")
+    await asyncio.sleep(2 * SETTLE_S)
+    assert (pod.in_file(), await pod.held()) == ([], ALL)
+    Api(pod.sidecar, is_local=False).handle(Request("GET", "/v1/shards/queues", {}, {}, b""))
+    await asyncio.sleep(3 * DURATION_S)
+    assert not await pod.held()
+    assert not pod.mine()
+    await asyncio.sleep(SETTLE_S)
+    assert len(pod.mine()) == 4
+
+
+async def test_p17_application_that_only_reads_the_file_gets_its_shards_again_after_a_while(pod: Pod) -> None:
+    await pod.admin.step_down(f"{NAME}/seat-0", "")
+    await asyncio.sleep(ABSENT_MS / 1000 - 1)
+    assert not pod.in_file()
+    await asyncio.sleep(DURATION_S)
+    assert len(pod.in_file()) == 4
+
+
+@pytest.mark.parametrize("sign", ["request", "lock file"])
+async def test_p17_application_that_works_keeps_its_shards_when_the_seat_is_asked_for(pod: Pod, sign: str) -> None:
+    before = pod.mine()
+    if sign == "lock file":
+        await pod.observe(events.LockChecked(True))
+    await pod.admin.step_down(f"{NAME}/seat-0", "")
+    await asyncio.sleep(1)
+    if sign == "request":
+        pod.mine()
+    await asyncio.sleep(2 * SETTLE_S)
+    assert (pod.mine(), await pod.held()) == (before, {"seat-0", *ALL})
 
 
 async def test_p17_crash_with_a_lock_delay_lets_the_shards_expire(unstarted: Pod) -> None:

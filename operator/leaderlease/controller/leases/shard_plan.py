@@ -5,6 +5,8 @@ A candidate without a seat keeps its shards (P13). So the operator ends them whe
 - A pod that is no longer admitted is asked for its seat, and then for its shards.
 - A terminating pod is asked once it has left its seat, because it would otherwise take the shards again. The exceptions
   are those of ``handover``: the pod drains or keeps its leases, or nobody can take over.
+- A pod whose application has exited unnoticed is asked only for its seat. Its sidecar then steps down from the shards,
+  unless it can tell that the application works, for example in another container.
 - Readiness does not count (P5). The shards of a pod that no longer exists are released by that pod, or expire.
 """
 
@@ -32,6 +34,22 @@ def ownership_of(view: ShardView, stall: Stall | None = None, pods: Iterable[Pod
 def hands_over(pod: Pod) -> bool:
     """Return whether a pod is terminating, and is not meant to keep its shards until it ends."""
     return pod.is_terminating and not (pod.drains or pod.keeps or pod.is_over)
+
+
+def has_crashed(pod: Pod) -> bool:
+    """Return whether a pod's application has exited, and its sidecar may not know that."""
+    return pod.has_exited and pod.misses_crashes and not (pod.keeps or pod.is_terminating or pod.is_over)
+
+
+def crashed_seats(declared: Spec, view: ShardView, pods: Mapping[str, Pod]) -> list[LeaseInfo]:
+    """Return the seats of the pods that have crashed, if another candidate can take over their shards."""
+    seats = [(seat, pods.get(seat.name)) for seat in view.seats.values() if not seat.is_in_lock_delay]
+    has_successor = any(
+        pod is None or (is_admitted(declared, pod) and not (pod.is_terminating or pod.has_exited)) for _, pod in seats
+    )
+    if declared.mode != "Active" or not has_successor:
+        return []
+    return [seat for seat, pod in seats if pod is not None and has_crashed(pod)]
 
 
 def plan_step_downs(declared: Spec, view: ShardView, pods: Mapping[str, Pod]) -> list[LeaseInfo]:

@@ -2,8 +2,12 @@
 
 The application must have its ``--app-port`` open to get shards. A candidate for a single lease displaces nobody, but a
 pod that is still pulling its image would take shards from pods that work.
+
+The operator reports a crash by asking for the seat (P17). Nobody reports the restart, so a sidecar that cannot see its
+application waits until that asks for its shards again. An application that reads the file never asks, so the wait ends.
 """
 
+import math
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -29,6 +33,13 @@ REST_MS: Final = 3_000
 
 The application may be shutting down, and the ``preStop`` hook can arrive seconds after its SIGTERM.
 """
+ANSWER_MS: Final = 2_000
+"""After a request for the seat, how long the application has to ask for its shards before they are drained."""
+ABSENT_MS: Final = 30_000
+"""How long the sidecar then holds no seat, if its application has never asked for its shards."""
+ABSENT_MAX_MS: Final = 600_000
+"""The same for an application that has asked before. The kubelet restarts a container within half of this time."""
+ABSENT: Final = "the sidecar was asked for its seat, and the application has not asked for its shards since"
 DRAINED: Final = "this sidecar has more than its share of the shards"
 WAITING: Final = "waiting for a share of the shards"
 EARLIER_PROCESS: Final = f"{WAITING}; another process has some under this identity, and they expire if it has ended"
@@ -50,6 +61,7 @@ class ShardOwner:
         self.name = name
         self.shards: dict[int, Shard] = {}
         self.balancer = Balancer(client, name, config.identity, self)
+        self.balancer.on_seat_asked = self._doubt_application
         self._config = config
         self._clock = clock
         self._new_shard = new_shard
@@ -59,6 +71,8 @@ class ShardOwner:
         self._is_port_closed = False
         self._stopped: Trouble | None = None
         self._rest_until_ms = 0.0
+        self._doubted_at_ms = -math.inf
+        self._has_application_asked = False
         self._reads = 0
         self._read_at = clock()
         self._slow_drains = SlowDrains(name, "the application releases the shard, or its last deadline has passed")
@@ -92,6 +106,24 @@ class ShardOwner:
         """Give up the seat permanently, and keep the shards."""
         self._stopped = why
         self.balancer.wake()
+
+    def note_request(self) -> None:
+        """Note that the application has asked for its shards, so it is running."""
+        self._has_application_asked = True
+        if self._is_doubted:
+            self.balancer.wake()
+        self._doubted_at_ms = -math.inf
+
+    def _doubt_application(self) -> None:
+        self._doubted_at_ms = self._clock().boot_ms
+
+    @property
+    def _is_doubted(self) -> bool:
+        """Whether the application may have crashed, and the sidecar has no other way to find out."""
+        if self._config.app_port or self._config.health or self._standby.application.is_locked:
+            return False
+        absent_ms = ABSENT_MAX_MS if self._has_application_asked else ABSENT_MS
+        return self._clock().boot_ms < self._doubted_at_ms + absent_ms
 
     async def release(self, number: int, term: int) -> Released | None:
         """Release a term whose work has ended. Return None if this sidecar does not hold it."""
@@ -158,6 +190,8 @@ class ShardOwner:
             return Trouble(reason=machine.LOCK_FREED)
         if self._is_port_closed:
             return Trouble(reason=f"the application does not listen on port {self._config.app_port} (--app-port)")
+        if self._is_doubted:
+            return Trouble(reason=ABSENT)
         if self._clock().boot_ms < self._rest_until_ms:
             return Trouble(reason="the application has just given up a shard")
         return None
@@ -191,6 +225,9 @@ class ShardOwner:
 
     def refreshed(self) -> None:
         """Adopt the balancer's view, and forget the abandoned terms that have a successor in it."""
+        if self._is_doubted and self._clock().boot_ms >= self._doubted_at_ms + ANSWER_MS:
+            for number in self.owned():
+                self.shards[number].step_down("", ABSENT)
         self._slow_drains.check(view.lease for view in self.views if view.lease is not None and view.is_stepping_down)
         if self.balancer.view.reads == self._reads:
             return

@@ -164,7 +164,9 @@ def test_set_with_the_name_of_its_namespace_takes_only_full_names(
 def test_set_of_keys_with_the_name_of_another_namespace_of_the_sidecar_takes_only_full_names(
     sidecars: Sidecars,
 ) -> None:
-    sidecar = sidecars.start("pod", "single", "--locks", "shop", "--lease", "shop/web", "--shards", "test")
+    sidecar = sidecars.start(
+        "pod", "single", "--locks", "shop", "--lease", "shop/web", "--shards", "test", "--app-port=none"
+    )
     refused(lock(sidecar, "shop/a"), 400, "test/shop/KEY")
     assert verify(sidecar, "shop/web", 99).json["lease"] == "shop/web"
     assert verify(sidecar, "test/0", 99).json["lease"] == "test/test/0"

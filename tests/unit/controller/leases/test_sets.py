@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from leaderlease.client.core.balance import view_of
 from leaderlease.controller.actions import Declare, PatchStatus
 from leaderlease.controller.kube.conditions import find
-from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.sidecar_container import SidecarContainer
 from leaderlease.controller.leases.observed import Ownership
-from leaderlease.controller.leases.shard_plan import ownership_of, plan_step_downs
+from leaderlease.controller.leases.shard_plan import crashed_seats, ownership_of, plan_step_downs
 from leaderlease.wire.session import LeaseInfo, Spec
 from support.observations import HEALTHY, condition, done, holder, observed, of, plan, pod, status
 from unit.controller.leases.test_vacancy import SICK, candidate
@@ -130,3 +130,42 @@ def test_p17_owner_is_asked_like_a_single_holder(rules: Any, state: Any, seated:
     pods = {one.name: pod("a", **state) if one.holder == holder("a") else pod("b") for one in parts}
     found = plan_step_downs(Spec(3_000, shards=4, **rules), view_of(4, [*parts, part("2", "deleted")]), pods)
     assert [one.name.rpartition("/")[2] for one in found] == asked
+
+
+CRASHED = {"has_exited": True, "misses_crashes": True}
+
+
+@pytest.mark.parametrize(
+    ("mode", "state", "other", "asked"),
+    [
+        pytest.param("Active", CRASHED, {}, ["seat-0"], id="crashed"),
+        pytest.param("Paused", CRASHED, {}, [], id="paused"),
+        pytest.param("Active", {"misses_crashes": True, "is_ready": False}, {}, [], id="not ready"),
+        pytest.param("Active", {"has_exited": True}, {}, [], id="watched, or without a sidecar"),
+        pytest.param("Active", CRASHED | {"keeps": True}, {}, [], id="keeps"),
+        pytest.param("Active", CRASHED, CRASHED, [], id="all have crashed"),
+        pytest.param("Active", CRASHED, {"is_terminating": True}, [], id="no successor"),
+    ],
+)
+def test_p17_pod_whose_application_has_exited_is_asked_for_its_seat(
+    mode: Any, state: Any, other: Any, asked: list[str]
+) -> None:
+    parts = [part("0", "a"), part("seat-0", "a"), part("seat-1", "b")]
+    pods = {one.name: pod("a", **state) if one.holder == holder("a") else pod("b", **other) for one in parts}
+    found = crashed_seats(Spec(3_000, shards=4, mode=mode), view_of(4, parts), pods)
+    assert [one.name.rpartition("/")[2] for one in found] == asked
+
+
+@pytest.mark.parametrize(
+    ("container", "misses_crashes"),
+    [
+        ({"name": "leaderlease", "args": ["sidecar", "--health-period", "1"]}, True),
+        ({"name": "elector", "command": ["sh", "-c", "exec leaderlease sidecar --app-port none"]}, True),
+        ({"name": "leaderlease", "env": [{"name": "LEADERLEASE_APP_PORT", "value": "8080"}]}, False),
+        ({"name": "leaderlease", "args": ["sidecar", "--health=tcp://127.0.0.1:8080"]}, False),
+        ({"name": "app"}, False),
+    ],
+)
+def test_sidecar_without_a_port_or_a_health_check_misses_crashes(container: Any, misses_crashes: bool) -> None:
+    body = {"metadata": {"namespace": "shop", "name": "a", "uid": "a"}, "spec": {"containers": [container]}}
+    assert pod_of(body).misses_crashes is misses_crashes
