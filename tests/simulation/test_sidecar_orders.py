@@ -154,7 +154,9 @@ def _later(world: World) -> World:
     state = world.sidecar
     if state is not None:
         at, until = sooner(state.release_at_ms), sooner(state.inherited_until_ms)
-        state = replace(state, release_at_ms=at, inherited_until_ms=until)
+        # One step stands for the whole wait for the hook, which would otherwise multiply the states.
+        abandon_at = 0 if state.abandon_at_ms < math.inf else math.inf
+        state = replace(state, release_at_ms=at, inherited_until_ms=until, abandon_at_ms=abandon_at)
     return replace(
         world, sidecar=state, validity=sooner(world.validity), file=sooner(world.file), promised=sooner(world.promised)
     )

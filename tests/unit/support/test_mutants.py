@@ -14,7 +14,7 @@ SOURCE = ROOT / "operator" / "leaderlease"
 PROTOCOL = (ROOT / "docs" / "protocol.md").read_text()
 RULES = set(re.findall(r"^(?:\| )?\*\*([A-Z]\d+)\b", PROTOCOL, re.MULTILINE))
 HOLES = set(re.findall(r"^\| (H\d+) \|", PROTOCOL, re.MULTILINE))
-ONLY_FOR_AVAILABILITY = {"S12", "L18", "L19", "P5", "P6", "P10", "P11", "P14", "P15", "P17"}
+ONLY_FOR_AVAILABILITY = {"S12", "L18", "L19", "P5", "P6", "P10", "P11", "P14", "P15"}
 """The rules that protect neither exclusivity, terms nor stored data, and have no mutant."""
 CITED = {number for mutant in MUTANTS for number in mutant.rule.split()}
 

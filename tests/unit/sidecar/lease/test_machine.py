@@ -102,7 +102,10 @@ def _outcome(before: State, event: events.Event, **context: Any) -> str:
 def test_state_machine_matches_the_transition_table(row: str, phase: str, cell: str) -> None:
     term, causes, context = ROWS[row]
     for event in causes:
-        assert _outcome(_in_phase(phase, term), event, **context) == cell, event
+        before = _in_phase(phase, term)
+        if event == PORT_CLOSES:
+            before = replace(before, application=replace(before.application, is_locked=False))
+        assert _outcome(before, event, **context) == cell, event
 
 
 @pytest.mark.parametrize(
@@ -302,6 +305,7 @@ def test_terminating_sidecar_that_will_get_proof_keeps_leading(
         [STEP_DOWN, HOOK, LOCK_TAKEN],
         [LOCK_TAKEN, HOOK, UNHEALTHY],
         [LOCK_TAKEN, HOOK, PORT_CLOSES],
+        [LOCK_TAKEN, PORT_CLOSES, HOOK],
     ],
 )
 @pytest.mark.parametrize("term", [TIMED, DELAYED])
@@ -315,6 +319,14 @@ def test_h23_after_the_stop_hook_only_proof_releases_while_the_lock_file_is_held
     assert (state.phase.name, effects) == ("STOPPING", [])
     assert _outcome(state, WORK_ENDED) == "release"
     assert _outcome(state, LOCK_FREED) == ("expire" if term.has_lock_delay else "release")
+
+
+@pytest.mark.parametrize("phase", ["LEADING", "STOPPING"])
+def test_h23_port_that_closes_without_the_stop_hook_does_not_skip_the_lock_delay(phase: str) -> None:
+    state, effects = _after(_in_phase(phase, DELAYED), PORT_CLOSES, PORT_OPENS, events.TimePassed())
+    assert (state.phase.name, machine.due_ms(state), effects[0]) == ("STOPPING", math.inf, MarkReleased(math.inf))
+    assert _outcome(state, LOCK_FREED) == "expire"
+    assert _outcome(state, events.TimePassed(), now_ms=CONTEXT.now_ms + machine.HOOK_LATE_MS) == "expire"
 
 
 def test_h23_lost_lease_is_not_released_after_the_stop_hook_while_the_lock_file_is_held() -> None:
