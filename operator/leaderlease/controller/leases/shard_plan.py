@@ -38,7 +38,8 @@ def hands_over(pod: Pod) -> bool:
 
 def has_crashed(pod: Pod) -> bool:
     """Return whether a pod's application has exited, and its sidecar may not know that."""
-    return pod.has_exited and pod.misses_crashes and not (pod.keeps or pod.is_terminating or pod.is_over)
+    has_ended = pod.has_exited and not pod.may_work_elsewhere
+    return has_ended and pod.misses_crashes and not (pod.keeps or pod.is_terminating or pod.is_over)
 
 
 def crashed_seats(declared: Spec, view: ShardView, pods: Mapping[str, Pod]) -> list[LeaseInfo]:

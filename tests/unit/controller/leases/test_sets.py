@@ -11,7 +11,7 @@ from leaderlease.controller.kube.conditions import find
 from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.sidecar_container import SidecarContainer
 from leaderlease.controller.leases.observed import Ownership
-from leaderlease.controller.leases.shard_plan import crashed_seats, ownership_of, plan_step_downs
+from leaderlease.controller.leases.shard_plan import crashed_seats, has_crashed, ownership_of, plan_step_downs
 from leaderlease.wire.session import LeaseInfo, Spec
 from support.observations import HEALTHY, condition, done, holder, observed, of, plan, pod, status
 from unit.controller.leases.test_vacancy import SICK, candidate
@@ -169,3 +169,34 @@ def test_p17_pod_whose_application_has_exited_is_asked_for_its_seat(
 def test_sidecar_without_a_port_or_a_health_check_misses_crashes(container: Any, misses_crashes: bool) -> None:
     body = {"metadata": {"namespace": "shop", "name": "a", "uid": "a"}, "spec": {"containers": [container]}}
     assert pod_of(body).misses_crashes is misses_crashes
+
+
+RUNNING = {"state": {"running": {}}}
+COMPLETED = {"state": {"terminated": {"exitCode": 0}}}
+FAILED = {"state": {"terminated": {"exitCode": 1}}}
+BACKING_OFF = {"state": {"waiting": {}}, "lastState": COMPLETED["state"]}
+
+
+@pytest.mark.parametrize(
+    ("statuses", "default", "is_crashed"),
+    [
+        pytest.param({"setup": COMPLETED, "worker": RUNNING}, "", False, id="another container works"),
+        pytest.param({"setup": BACKING_OFF, "worker": RUNNING}, "", False, id="before its restart"),
+        pytest.param({"setup": COMPLETED, "worker": FAILED}, "", True, id="the other one has exited"),
+        pytest.param({"app": COMPLETED, "logs": RUNNING}, "app", True, id="named as the application"),
+        pytest.param({"app": FAILED, "logs": RUNNING}, "", True, id="failed"),
+        pytest.param({"app": COMPLETED, "istio-proxy": RUNNING}, "", True, id="beside a proxy"),
+    ],
+)
+def test_p17_container_that_completes_beside_another_has_not_crashed(
+    statuses: dict[str, Any], default: str, is_crashed: bool
+) -> None:
+    annotations = {"kubectl.kubernetes.io/default-container": default}
+    statuses = statuses | {"elector": RUNNING}
+    containers = [{"name": name, "args": ["sidecar"] if name == "elector" else []} for name in statuses]
+    body = {
+        "metadata": {"namespace": "shop", "name": "a", "uid": "a", "annotations": annotations},
+        "spec": {"containers": containers},
+        "status": {"containerStatuses": [{"name": name, **one} for name, one in statuses.items()]},
+    }
+    assert has_crashed(pod_of(body)) is is_crashed
