@@ -5,6 +5,7 @@ import socket
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from pathlib import Path
 
 import pytest
 
@@ -101,6 +102,31 @@ def test_h23_pod_with_a_wrong_port_releases_when_it_has_outlived_the_kubelet(sid
     assert first.stop() == 0
     assert time.monotonic() > killed_s
     assert said.LEFT_TO_EXPIRE not in first.output
+
+
+@pytest.mark.parametrize("ending", first_in_ci(["exit 1", "exit 0", "sleep 60"]))
+def test_h23_pod_with_a_command_releases_after_the_kubelet_only_if_that_fails(
+    sidecars: Sidecars, tmp_path: Path, ending: str
+) -> None:
+    script = tmp_path / "check.sh"
+    script.write_text("exit 0")
+    options = ("--health", f"exec:sh {script}", "--health-failures", "100", "--drain", "health", "--drain-timeout", "4")
+    first = sidecars.start("pod-a", f"command-{ending.replace(' ', '-')}", *options)
+    first.until_leader()
+    (first.state / FILE_TERMINATING).touch()
+    script.write_text(ending)
+    killed_s = time.monotonic() + 2
+    assert first.stop() == 0
+    assert time.monotonic() > killed_s
+    assert (said.LEFT_TO_EXPIRE in first.output) is (ending != "exit 1")
+
+
+def test_standby_whose_application_listens_only_as_leader_does_not_warn(sidecars: Sidecars, closed: int) -> None:
+    sidecars.start("pod-a", "quiet").until_leader()
+    standby = sidecars.start("pod-b", "quiet", "--drain", f"tcp://127.0.0.1:{closed}")
+    standby.until_state("waiting")
+    assert standby.stop() == 0
+    assert said.DRAIN_USELESS not in standby.output
 
 
 @pytest.mark.parametrize("is_restarted", first_in_ci([False, True]))
