@@ -122,16 +122,12 @@ def test_s7_acceptor_stores_a_released_lease_as_held_when_it_accepts_it_again() 
     assert acceptor.renew(renew, 0) == Renewed(9, nacked=(0,)), "a released ballot must not be renewed"
 
 
-def test_s7_acceptor_clears_the_released_flag_when_a_prepare_reuses_the_nonce() -> None:
-    """Older clients may reuse a nonce. After a promise to that nonce, the stored lease must not be marked released."""
+def test_s20_acceptor_reports_a_release_to_every_ballot_of_its_nonce() -> None:
     acceptor = _released()
-    assert acceptor.notes(10)
     acceptor.persisted(Ceiling(100), 0)
-    persist, *_ = acceptor.handle("4", Prepare(1, KEY, ballot_of(24), ALICE.nonce), 0)
-    record = Record(KEY, ballot_of(24), ballot_of(13), HELD)
-    assert persist == Persist(record), "also below the ceiling, where a promise needs no record"
-    assert acceptor.persisted(record, 0) == [Respond("4", Promise(KEY, ballot_of(24), ballot_of(13), HELD))]
-    assert acceptor.notes(10) == []
+    for ballot in (ballot_of(24), ballot_of(34)):
+        answer, *_ = acceptor.handle("4", Prepare(1, KEY, ballot, ALICE.nonce), 0)
+        assert answer == Respond("4", Promise(KEY, ballot, ballot_of(13), HELD, released=True))
 
 
 def test_s7_released_lease_is_available_immediately_after_all_nodes_restart() -> None:

@@ -15,7 +15,7 @@ from leaderlease.paxos.messages import Accept, Peek, Prepare, StepDown
 from leaderlease.paxos.proposer import Decision, Transfer, decide
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, holding, lease_at, nowhere, of_kind
+from support.nodes import KEY, NAME, Client, Cluster, declare, holding, lease_at, nowhere, of_kind
 from support.programs import Program, run
 
 LONG_MS = 60_000
@@ -252,3 +252,23 @@ def test_s20_client_refuses_a_nonce_only_for_the_lease_that_it_has_released_by_t
     other = alice.want(ALICE, "shop/other")
     run(cluster, 100, alice)
     assert alice.believed() == [other]
+
+
+@pytest.mark.parametrize("is_declared", [True, False], ids=["declared", "prepared in advance"])
+def test_s20_released_term_is_not_continued_by_a_node_that_has_forgotten_the_release(is_declared: bool) -> None:
+    """A late copy of the release names this very term, so it would end it."""
+    cluster = Cluster()
+    if is_declared:
+        declare(cluster, wire.Spec(duration_ms=LONG_MS))
+    holding(cluster).release(ALICE)
+    cluster.run(1_000)
+    cluster.restart(3)
+    cluster.run(100)
+    if not is_declared:
+        # The first ballot after a restart is refused.
+        for _ in range(2):
+            cluster[3].leases.prepare_undeclared(KEY)
+            cluster.run(100)
+        assert lease_at(cluster, 3).prepared is not None
+    assert _refusals(cluster, 3) == [f"{NAME}: {HAS_RELEASED}"]
+    assert holding(cluster, who=BOB).got(wire.Granted)[0].term == 2

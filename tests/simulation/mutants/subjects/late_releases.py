@@ -7,6 +7,7 @@ LATE_COPY = "test_s20_late_copy_does_not_end_a_later_term_at_the_node_of_the_fir
 REPEAT = "test_s20_repeat_does_not_end_a_later_term"
 ON_ITS_WAY = "test_s20_late_release_does_not_end_a_later_term_that_is_on_its_way_to_that_node"
 FOUND_NOTHING = "test_s20_members_refuse_a_nonce_whose_repeated_release_has_found_nothing"
+FORGOTTEN = "test_s20_released_term_is_not_continued_by_a_node_that_has_forgotten_the_release"
 
 MUTANTS = (
     Mutant("a holder's release names no term", "S20 H38", "Campaigns.release",
@@ -57,4 +58,10 @@ MUTANTS = (
     Mutant("a repeat that succeeds tells no member", "S20 H38", "_needs_order",
            "or message.is_repeat", "",
            ("test_s20_members_refuse_a_nonce_after_a_repeated_release_however_many_terms_follow",)),
+    Mutant("a ballot continues a released term", "S20 H38", "Attempt._decide",
+           "decision is not None and self._is_released(decision.value)", "False",
+           (FORGOTTEN,)),
+    Mutant("a prepared ballot continues a released term", "S20 H38", "_start_acquiring",
+           "promises.value.nonce == candidate.nonce", "False",
+           (FORGOTTEN,)),
 )  # fmt: skip
