@@ -151,15 +151,18 @@ class Actor:
 
     # --- actions ---
 
-    def want(self, lease: "Lease", is_waiting: bool) -> None:
-        """Start campaigning for the lease, unless this client is already doing so or the lease is marked as idle."""
+    def want(self, lease: "Lease", is_waiting: bool, nonce: str = "") -> None:
+        """Start campaigning for the lease, unless this client is already doing so or the lease is marked as idle.
+
+        A ``nonce`` is supplied as by a caller of the SDK. By default, the client takes a new one.
+        """
         if lease.name in self.campaigns or lease.name in self.world.idle:
             return
         self._nonces += 1
-        nonce = f"{self.engine.random.getrandbits(128):032x}"
-        holder = Holder(self.name.partition("/")[0], "", nonce)
+        holder = Holder(self.name.partition("/")[0], "", nonce or f"{self.engine.random.getrandbits(128):032x}")
         duration_ms = 0 if self.world.plan.is_declared else lease.duration_ms
         campaign = self.core.campaigns.start(lease.name, holder, duration_ms, is_waiting, self.clock())
+        campaign.is_supplied = bool(nonce)
         campaign.owner = lease
         self.campaigns[lease.name] = campaign
         self.referee.asked(self, campaign)

@@ -231,7 +231,8 @@ class Faults:
             self.world.counts["a rollout ended"] += 1
             self.world.counts["a lease was held through a whole rollout"] += len(held & self.world.referee.held())
 
-    def _pause(self, process: Process, what: str, span_ms: float | None = None) -> None:
+    def pause(self, process: Process, what: str, span_ms: float | None = None) -> None:
+        """Stop a process for ``span_ms``, or else for a random time."""
         if process.is_stopped or process.is_dead:
             return
         self.engine.say(process.name, what)
@@ -261,7 +262,7 @@ class Faults:
 
     def _pause_node(self) -> None:
         if (node := self._node()) is not None:
-            self._pause(node.process, "is stopped")
+            self.pause(node.process, "is stopped")
 
     def _suspend_node(self) -> None:
         if (node := self._node()) is not None:
@@ -453,7 +454,7 @@ class Faults:
 
     def _pause_client(self) -> None:
         if (actor := self._client()) is not None:
-            self._pause(actor.process, "is stopped")
+            self.pause(actor.process, "is stopped")
 
     def _suspend_client(self) -> None:
         if (actor := self._client()) is not None:

@@ -13,6 +13,7 @@ from leaderlease.node.engine.grants.releases import Releases
 from leaderlease.node.engine.lease import releases
 from leaderlease.node.engine.requests.queries import Queries
 from leaderlease.node.engine.views.chosen import ChosenValues
+from leaderlease.paxos.proposer import Attempt
 
 
 class Edit(NamedTuple):
@@ -50,6 +51,13 @@ REMOVALS = {
     "a request stays at the node that its client has left": [
         Edit(Releases, "_release", "self.ended_nonces.end(key, nonce, message.term)", "pass"),
         NO_LEFTOVERS,
+    ],
+    "a release ends any term of its nonce": [
+        Edit(Campaigns, "release", "term=campaign.term", "term=0"),
+        Edit(releases, "start_vacating", "term=release.term", "term=0"),
+    ],
+    "a released term continues": [
+        Edit(Attempt, "_decide", "self._is_released(decision.value)", "False"),
     ],
 }
 """For each fault, the edits that bring it back."""

@@ -22,9 +22,11 @@ SETTLE_MS: Final = 200.0
 class Scene(World):
     """Runs ``script`` under the checkers that judge each step. A cut link loses its messages between nodes."""
 
-    def __init__(self, script: Callable[["Scene"], None], trace: Callable[[str], None] | None = None) -> None:
+    def __init__(
+        self, script: Callable[["Scene"], None], trace: Callable[[str], None] | None = None, *, seed: int = 0
+    ) -> None:
         plan = Plan(
-            seed=0,
+            seed=seed,
             nodes=3,
             clients=3,
             leases=[Lease(NAME, DURATION_MS)],
@@ -66,10 +68,15 @@ class Scene(World):
         """Let time pass."""
         self.engine.run(self.engine.now + span_ms)
 
+    def client(self, name: str, nodes: list[str]) -> Actor:
+        """Start a client that knows only ``nodes``."""
+        self.chronicle.knows_only(name, nodes)
+        self.actors[name] = Actor(self, name, nodes)
+        return self.actors[name]
+
     def candidate(self, name: str, node: str, duration_ms: int | None = DURATION_MS) -> Actor:
         """Start a client that knows only ``node``, and let it ask for the lease."""
-        self.chronicle.knows_only(name, [node])
-        actor = self.actors[name] = Actor(self, name, [node])
+        actor = self.client(name, [node])
         actor.want(Lease(NAME, duration_ms), True)
         self.wait()
         return actor
@@ -77,6 +84,10 @@ class Scene(World):
     def holds(self, actor: Actor) -> bool:
         """Return whether a client believes that it holds the lease."""
         return NAME in actor.campaigns and self.referee.believes(actor, actor.campaigns[NAME])
+
+    def pause(self, node: str, span_ms: float) -> None:
+        """Stop the process of a node for a while."""
+        self.faults.pause(self.nodes[node].process, "is stopped", span_ms)
 
     def cut(self, one: str, other: str, span_ms: float) -> None:
         """Cut the link between two hosts in both directions."""

@@ -77,7 +77,7 @@ class Storms(Faults):
             node.die(how, is_silent=how == "without power")
             world.pause_ms = None
         elif how == "hung":
-            self._pause(node.process, "is stopped", span_ms)
+            self.pause(node.process, "is stopped", span_ms)
         else:
             others = {"cut from nodes": nodes, "cut from clients": clients}.get(how, nodes + clients)
             said = [(name, other) for other in others if how != "deaf"]
@@ -86,7 +86,7 @@ class Storms(Faults):
 
     def _pause_nodes(self, share: float) -> None:
         for node in self.world.nodes.values():
-            self._pause(node.process, "is stopped", share * self._duration_ms)
+            self.pause(node.process, "is stopped", share * self._duration_ms)
 
     def _stall_disks(self) -> None:
         stall_ms = self.chance.choice([self._span_max_ms, self._span_max_ms, STALL_MAX_MS])
