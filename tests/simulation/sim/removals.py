@@ -53,7 +53,7 @@ REMOVALS = {
         NO_LEFTOVERS,
     ],
     "a release ends any term of its nonce": [
-        Edit(Campaigns, "release", "term=campaign.term", "term=0"),
+        Edit(Campaigns, "release", "term=campaign.term_to_release", "term=0"),
         Edit(releases, "start_vacating", "term=release.term", "term=0"),
     ],
     "a released term continues": [

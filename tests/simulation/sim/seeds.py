@@ -15,7 +15,9 @@ FOUND = {
     404: "a late grant for an abandoned campaign was renewed although no client held it "
     "(client/core/test_session.py::test_stale_grant_is_released_when_campaign_is_abandoned)",
     387: "a holder's second request at another node was stuck behind a candidate whose attempts timed out "
-    "(rules/test_regressions.py::test_holder_can_reacquire_its_permanent_lock_while_queued_behind_a_candidate)",
+    "(rules/test_regressions.py::test_holder_can_reacquire_its_permanent_lock_while_queued_behind_a_candidate); "
+    "later, a release that named its term left the lock with a request that its client had left behind "
+    "(rules/test_s20.py::test_s20_only_a_lock_that_a_left_request_could_strand_is_released_without_its_term)",
     51: "an acquire was never answered: the timer of a forgotten vacancy displaced its attempt "
     "(rules/test_regressions.py::test_lease_can_be_acquired_immediately_after_a_durable_release)",
     0: "a node with a rolled-back disk was accepted after one more restart "

@@ -241,6 +241,25 @@ def test_s20_holder_names_its_term_and_refuses_its_nonce_afterwards() -> None:
         alice.want(ALICE)
 
 
+@pytest.mark.parametrize(
+    ("duration_ms", "is_supplied", "has_moved", "term"),
+    [(None, False, True, 0), (None, False, False, 1), (None, True, True, 1), (LONG_MS, False, True, 1)],
+)
+def test_s20_only_a_lock_that_a_left_request_could_strand_is_released_without_its_term(
+    duration_ms: int | None, is_supplied: bool, has_moved: bool, term: int
+) -> None:
+    cluster = Cluster()
+    alice = Program(cluster, 1)
+    campaign = alice.want(ALICE, duration_ms=duration_ms)
+    campaign.is_supplied = is_supplied
+    if has_moved:
+        alice.connect(2)
+    run(cluster, 500, alice)
+    request = alice.core.campaigns.release(campaign, "", alice.now)
+    assert request is not None
+    assert request.message.term == term
+
+
 @pytest.mark.parametrize("is_holder", [True, False])
 def test_s20_client_refuses_a_nonce_only_for_the_lease_that_it_has_released_by_that_nonce(is_holder: bool) -> None:
     cluster = Cluster()

@@ -11,8 +11,11 @@ FORGOTTEN = "test_s20_released_term_is_not_continued_by_a_node_that_has_forgotte
 
 MUTANTS = (
     Mutant("a holder's release names no term", "S20 H38", "Campaigns.release",
-           "term=campaign.term", "term=0",
+           "term=campaign.term_to_release", "term=0",
            ("test_s20_holder_names_its_term_and_refuses_its_nonce_afterwards",)),
+    Mutant("the release of a supplied nonce names no term after a move", "S20 H38", "Campaign.term_to_release",
+           "and not self.is_supplied", "",
+           ("test_s20_only_a_lock_that_a_left_request_could_strand_is_released_without_its_term",)),
     Mutant("a client uses a released nonce again", "S20 H38", "Campaigns.start",
            "if self._exchange.was_released(name, nonce):", "if False:",
            ("test_s20_client_refuses_a_nonce_only_for_the_lease_that_it_has_released_by_that_nonce",)),
