@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -15,10 +16,11 @@ from leaderlease.run import processes
 from support.prerequisites import require
 from support.refusals import names
 from support.waiting import PATIENCE_S, until
-from support.wrappers import Runs, children, is_alive, next_line
+from support.wrappers import Runs, children, end, is_alive, next_line
 
 PR_CAPBSET_DROP, CAP_KILL = 24, 5
 NOBODY = 65534
+DAY_S = 86_400
 WORK = f"""
 import os, signal
 os.setuid({NOBODY})
@@ -29,6 +31,18 @@ signal.pause()
 COMMAND = (sys.executable, "-S", "-c", WORK)
 PARENT = ("sh", "-c", '"$@" & read line', "sh", *COMMAND)
 """A command that keeps its user, and leaves ``COMMAND`` behind when it reads a line."""
+BRIEF = f"""
+import os, time
+parent = os.getpid()
+os.setuid({NOBODY})
+print(parent, flush=True)
+input()
+if not os.fork():
+    while os.getppid() == parent:
+        time.sleep(0.01)
+    time.sleep(0.1)
+"""
+"""A command whose child ends shortly after it, like the ``tee`` of a script under ``sudo``."""
 
 Start = Callable[..., tuple[subprocess.Popen[str], int]]
 
@@ -66,6 +80,20 @@ def test_wrapper_that_cannot_kill_a_descendant_exits_without_a_release(runs: Run
     wrapper, pid = start(*PARENT)
     names(_errors(wrapper), str(pid), "KILL")
     assert (wrapper.returncode, runs.holder()) == (70, "alice")
+
+
+def test_descendant_that_ends_shortly_after_the_command_is_awaited(runs: Runs, start: Start) -> None:
+    wrapper, _ = start(sys.executable, "-S", "-c", BRIEF)
+    assert (_errors(wrapper), wrapper.returncode, runs.holder()) == ("", 0, "")
+
+
+def test_job_that_leaves_a_survivor_keeps_its_result(runs: Runs, start: Start) -> None:
+    until("a day begins", lambda: -time.time() % DAY_S > PATIENCE_S, timeout_s=2 * PATIENCE_S)
+    daily = ("--once-per", "24h")
+    wrapper, pid = start(*PARENT, options=daily)
+    names(_errors(wrapper), str(pid), "KILL")
+    assert (wrapper.returncode, runs.holder()) == (70, "alice")
+    assert end(runs.start("echo", "again", options=(*daily, "--wait", "0s")))[:2] == (0, "")
 
 
 def test_wrapper_that_cannot_signal_its_command_exits_when_the_lease_is_lost(runs: Runs, start: Start) -> None:

@@ -34,6 +34,8 @@ REAP_POLL_S: Final = 0.002
 """Polling interval while waiting for processes to exit after SIGKILL."""
 SURVIVOR_POLL_MS: Final = 50
 """Polling interval while waiting for a process that the watchdog may not kill."""
+LEFTOVER_MS: Final = 1_000
+"""How long such a process may outlive CMD while the lease is valid. A script's ``tee`` ends only after the script."""
 END_TIMEOUT_S: Final = 5.0
 """How long the watchdog and its descendants may take to exit before the wrapper kills them."""
 IGNORED: Final = (
@@ -96,6 +98,7 @@ class WatchdogProcess:
     passed according to the watchdog's clock. The exit code is negative if CMD was killed by a signal.
 
     It also sends ``refused n`` if it may not send signal n to CMD, and ``survives pid`` if it may not kill a process.
+    If CMD has exited by itself, ``survives`` also has its exit code.
     """
 
     def __init__(self, sock: socket.socket, pid: int) -> None:
@@ -199,7 +202,7 @@ def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> Watch
         try:
             gc.disable()
             mine.close()
-            will = _Watchdog(theirs, argv).serve()
+            will = _Watchdog(theirs, argv, leftover_ms=LEFTOVER_MS).serve()
             if will and on_death is not None:
                 on_death(will)
             code = 0
@@ -220,9 +223,10 @@ def serve_checks(argv: Sequence[str]) -> None:
 
 
 class _Watchdog:
-    def __init__(self, sock: socket.socket, argv: Sequence[str]) -> None:
+    def __init__(self, sock: socket.socket, argv: Sequence[str], *, leftover_ms: int = 0) -> None:
         self._socket = sock
         self._argv = list(argv)
+        self._leftover_ms = leftover_ms
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._pid = os.getpid()
         self._wrapper = os.getppid()
@@ -410,7 +414,7 @@ class _Watchdog:
         # WNOWAIT: until CMD is reaped, the ID of its process group cannot be reused.
         what = os.WEXITED | os.WNOHANG | os.WNOWAIT
         if os.waitid(os.P_PID, self._child, what) is not None:
-            self._end_all()
+            self._end_all(has_exited=True)
             return
         if self._terminal >= 0:
             stopped = os.waitid(os.P_PID, self._child, os.WSTOPPED | os.WNOHANG)
@@ -445,10 +449,15 @@ class _Watchdog:
         self._forward_signal(signal.SIGTERM)
         self._forward_signal(signal.SIGCONT)
 
-    def _end_all(self) -> None:
-        """Kill CMD and all its descendants, including daemons, then report the exit to the wrapper."""
+    def _end_all(self, *, has_exited: bool = False) -> None:
+        """Kill CMD and all its descendants, including daemons, then report the exit to the wrapper.
+
+        Args:
+            has_exited: Whether CMD has exited by itself. A process that may not be killed then gets a moment to end.
+        """
         if not self._child:
             return
+        wait_until_ms = min(boot_ms() + self._leftover_ms, self._deadlines.due_ms()) if has_exited else -math.inf
         code = None
         self._signal(signal.SIGKILL)
         with contextlib.suppress(ChildProcessError):
@@ -460,7 +469,9 @@ class _Watchdog:
                 if not sweep.survivor:
                     time.sleep(REAP_POLL_S)
                     continue
-                self._report_survivor(sweep.survivor)
+                if boot_ms() + SURVIVOR_POLL_MS < wait_until_ms and not self._hangs_up_within(SURVIVOR_POLL_MS):
+                    continue
+                self._report_survivor(sweep.survivor, code if has_exited else None)
                 # A health check still gets its exit code.
                 if (code is not None and not sweep.has_killed) or self._hangs_up_within(SURVIVOR_POLL_MS):
                     break
@@ -470,11 +481,11 @@ class _Watchdog:
         self._take_terminal()
         self._send_message("exited", -signal.SIGKILL if code is None else code)
 
-    def _report_survivor(self, pid: int) -> None:
+    def _report_survivor(self, pid: int, code: int | None) -> None:
         if self._has_survivor:
             return
         self._has_survivor = True
-        self._send_message("survives", pid)
+        self._send_message("survives", pid, *(() if code is None else (code,)))
         if os.getppid() == self._wrapper:
             # Only the wrapper's exit can end the process now, and a stopped wrapper would not exit.
             with contextlib.suppress(ProcessLookupError):
