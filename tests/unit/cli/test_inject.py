@@ -162,34 +162,30 @@ def test_manifest_with_the_annotation_gets_a_lease_endpoint_once(run_inject: Cli
 
 
 @pytest.mark.parametrize(
-    ("is_labelled", "is_on_pod", "told"),
+    ("is_on_pod", "told"),
     [
-        (False, True, "has the annotation leaderlease.dev/lease-endpoint, but no label leaderlease.dev/inject"),
-        (False, False, "put it into spec.template.metadata.annotations, and add the label leaderlease.dev/inject"),
-        (True, False, "got an ordinary sidecar: leaderlease.dev/lease-endpoint is in metadata.annotations"),
+        (True, "has the annotation leaderlease.dev/lease-endpoint, but no label leaderlease.dev/inject"),
+        (False, "put it into spec.template.metadata.annotations, and add the label leaderlease.dev/inject"),
     ],
-    ids=["no label", "on the workload without a label", "on the workload"],
+    ids=["no label", "on the workload"],
 )
 def test_annotation_for_a_lease_endpoint_that_has_no_effect_gets_a_warning(
-    run_inject: Cli, is_labelled: bool, is_on_pod: bool, told: str
+    run_inject: Cli, is_on_pod: bool, told: str
 ) -> None:
     body = workload("Deployment")
     template = body["spec"]["template"]
     (template if is_on_pod else body)["metadata"]["annotations"] = {"leaderlease.dev/lease-endpoint": "shop/old"}
-    if not is_labelled:
-        del template["metadata"]["labels"]
+    del template["metadata"]["labels"]
     code, _, err = run_inject(yaml.safe_dump(body))
     assert code == 0
     assert told in err
 
 
-def test_write_gate_on_the_workload_instead_of_its_pod_gets_a_warning(run_inject: Cli) -> None:
+def test_write_gate_on_the_workload_instead_of_its_pod_is_refused(run_inject: Cli) -> None:
     body = workload("Deployment")
     body["spec"]["template"]["metadata"]["annotations"] = {"leaderlease.dev/lease-endpoint": "shop/old"}
     body["metadata"]["annotations"] = {"leaderlease.dev/gate-writes": "all"}
-    code, _, err = run_inject(yaml.safe_dump(body))
-    assert code == 0
-    assert "got no write gate: leaderlease.dev/gate-writes is in metadata.annotations" in err
+    refused(run_inject(yaml.safe_dump(body)), 2, ("gate-writes", "spec.template.metadata.annotations"))
 
 
 @pytest.mark.parametrize("is_labelled", [True, False])
@@ -205,7 +201,7 @@ def test_write_gate_on_the_workload_instead_of_its_pod_gets_a_warning(run_inject
         ("leaderlease.io/lease", False),
     ],
 )
-def test_annotation_for_a_lease_endpoint_under_a_misspelt_domain_gets_a_warning(
+def test_annotation_for_a_lease_endpoint_under_a_misspelt_domain_is_named(
     run_inject: Cli, is_labelled: bool, is_on_pod: bool, key: str, is_misspelt: bool
 ) -> None:
     body = workload("Deployment")
@@ -214,7 +210,7 @@ def test_annotation_for_a_lease_endpoint_under_a_misspelt_domain_gets_a_warning(
     if not is_labelled:
         del template["metadata"]["labels"]
     code, out, err = run_inject(yaml.safe_dump(body))
-    assert (code, "initContainers" in out) == (0, is_labelled)
+    assert (code, "initContainers" in out) == ((2, False) if is_labelled and is_misspelt else (0, is_labelled))
     assert (key in err, "leaderlease.dev/lease-endpoint" in err) == (is_misspelt, is_misspelt)
 
 
@@ -226,7 +222,16 @@ def test_cron_job_without_sidecar_is_injected_idempotently(run_inject: Cli) -> N
     assert run_inject(out)[1] == out
 
 
-def test_inject_warns_if_the_workload_declines_the_sidecar_instead_of_its_pod(run_inject: Cli) -> None:
+def test_workload_that_declines_the_sidecar_instead_of_its_pod_is_refused(run_inject: Cli) -> None:
     body = workload("Deployment")
     body["metadata"]["annotations"] = {"leaderlease.dev/sidecar": "false"}
-    names(run_inject(yaml.safe_dump(body))[2], "ordinary sidecar", "spec.template.metadata.annotations")
+    refused(run_inject(yaml.safe_dump(body)), 2, ("leaderlease.dev/sidecar", "spec.template.metadata.annotations"))
+
+
+@pytest.mark.parametrize("annotations", [{"sidecar": "true"}, {"sidecar": "false"}, {"lease-endpoint": "shop/old"}])
+def test_annotation_on_both_the_workload_and_its_pod_passes(run_inject: Cli, annotations: dict[str, str]) -> None:
+    body = workload("Deployment")
+    for owner in (body, body["spec"]["template"]):
+        owner["metadata"]["annotations"] = {f"leaderlease.dev/{key}": value for key, value in annotations.items()}
+    code, _, err = run_inject(yaml.safe_dump(body))
+    assert (code, "warning" in err) == (0, False), err
