@@ -24,7 +24,9 @@ def test_crontab_recipe_runs_job_once_across_three_hosts(recipes: Recipes, tmp_p
 
 
 def test_ci_recipe_works_without_a_terminal(recipes: Recipes) -> None:
-    job = recipes.start(shlex.split(block("run.md", "sh", "ci/deploy")), "tty; echo term $LEASE_TERM; exit 7", "setsid", "--wait")
+    job = recipes.start(
+        shlex.split(block("run.md", "sh", "ci/deploy")), "tty; echo term $LEASE_TERM; exit 7", "setsid", "--wait"
+    )
     assert job.exit_code() == 7
     assert "not a tty" in job.output
     assert "term 1" in job.output
