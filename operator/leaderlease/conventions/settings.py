@@ -155,7 +155,8 @@ DRAIN: Final = Setting(
     default="none",
     allowed=None,
     summary="How the sidecar detects after SIGTERM that the application has ended: none (only the lock file shows "
-    "it), tcp://host:port (this port closes), or health (the port of --health closes).",
+    "it), tcp://host:port (this port closes), or health (the port of --health closes). That port must stay open until "
+    "the work has ended.",
 )
 DRAIN_TIMEOUT: Final = Setting(
     name="drain-timeout",

@@ -265,12 +265,15 @@ async def test_second_cancellation_interrupts_the_cleanup(team: Team) -> None:
         assert team.calls["a"].done() == is_done
 
 
-async def test_close_lets_shards_expire_if_their_work_does_not_end(team: Team) -> None:
+async def test_close_lets_shards_expire_if_their_work_does_not_end(
+    team: Team, caplog: pytest.LogCaptureFixture
+) -> None:
     await team.start("a")
     team.drain_s = 7
     await team.clients["a"].close()
     assert [lease.lost.is_set() for lease in team.owners.values()] == [True] * 4
     assert await team.held() == ["a"] * 4
+    assert ["lease.ending" in text for text in warnings(caplog)] == [True]
 
 
 @pytest.mark.parametrize("part", ["seat-0", "0"])
