@@ -126,7 +126,7 @@ class Storms(Faults):
             self._fail_minority()
         if (actor := self._client()) is not None:
             span_ms = (PAUSE_SHARE if is_alone else self._pause_share()) * self._duration_ms
-            self._soon(partial(self._pause, actor.process, "is stopped", span_ms))
+            self._soon(partial(self.pause, actor.process, "is stopped", span_ms))
 
     def _restart_then_minority(self) -> None:
         """Restart a minority of the members, then make other members fail.
