@@ -64,11 +64,14 @@ def test_s18_release_of_a_value_that_lost_its_term_does_not_end_the_view_of_the_
 
 def test_s18_view_shows_a_nonce_again_that_holds_its_term_after_a_release() -> None:
     cluster = Cluster()
-    holding(cluster).release(ALICE)
-    cluster.run(1_000)
+    alice = holding(cluster)
+    # The term can continue only at a majority that has missed its release (S20).
+    cluster.loses = lambda source, target, message: source == "1"
+    alice.release(ALICE)
+    cluster.run(100)
     assert _shown(cluster) == (1, "")
-    cluster.restart(2)
     holding(cluster, 2)
+    cluster.loses = nowhere
     cluster.run(2_000)
     assert _shown(cluster) == (1, "alice")
     assert [cluster[member].is_live() for member in "123"] == [True] * 3
