@@ -28,6 +28,9 @@ from support.durations import LONG_LEASE
 from support.refusals import raises
 from support.waiting import PATIENCE_S
 
+WRONG_ADDRESS = "IP address mismatch"
+"""These words are those of Python, not ours."""
+
 
 class Secured(NamedTuple):
     """Three nodes that require client certificates, together with the TLS files for a client."""
@@ -79,10 +82,10 @@ async def test_address_is_checked_unless_the_ca_is_a_file(
 ) -> None:
     monkeypatch.setenv("SSL_CERT_FILE", str(secured.ca))
     tls = secured.own_context() if kind == "context" else True
-    with raises(leaderlease.ConnectionFailed, said.WRONG_ADDRESS, said.CONNECT_BY_NAME) as caught:
+    with raises(leaderlease.ConnectionFailed, WRONG_ADDRESS, said.CONNECT_BY_NAME) as caught:
         await leaderlease.connect(secured.endpoints, tls=tls).__aenter__()
     assert caught.value.cause == CauseCode.UNTRUSTED_CA
-    with raises(leaderlease.ConnectionFailed, said.WRONG_ADDRESS):
+    with raises(leaderlease.ConnectionFailed, WRONG_ADDRESS):
         await ask_standing(secured.endpoints[0], timeout_s=PATIENCE_S, tls=tls)
 
 
