@@ -103,4 +103,6 @@ FOUND = {
     "(client/core/test_ends.py::test_h23_lost_lease_is_not_released_at_a_node_that_has_answered_no_keepalive_yet)",
     596: "false alarm: after the faults, the network was too slow for a lease of 100 ms with a clock error of 10 %",
     951043274303: "false alarm: a stranger whose hello a new epoch had made acceptable asked in that epoch",
+    91231846562: "a new epoch restarted the timer of a lease that a member showed as ended, and its view stayed wrong "
+    "(rules/test_f10.py::test_member_that_took_a_held_lease_for_ended_shows_its_holder_after_an_epoch_change)",
 }
