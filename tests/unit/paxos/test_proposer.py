@@ -90,6 +90,12 @@ def test_r7_proposer_chooses_the_correct_value_for_each_kind_of_request(
     assert decide(intent, seen) == expected
 
 
+def test_h21_ballot_for_the_end_of_another_nonce_completes_a_permanent_lock_but_no_lease() -> None:
+    """Accepting a lease again would restart its timers, although it may have expired."""
+    assert decide(Vacate(BOB.nonce), HELD) is None
+    assert decide(Vacate(BOB.nonce), NEVER) == Decision(NEVER, False)
+
+
 # --- phase 1 ----------------------------------------------------------------------------------------------------
 
 
