@@ -1,4 +1,4 @@
-"""Tests that the package installs as documented, upgrades earlier versions, and runs outside the checkout.
+"""Tests that the package installs as documented, upgrades the previous release, and runs outside the checkout.
 
 Installing from Git uses the latest commit, not the working tree.
 """
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease import __version__
-from support.releases import RELEASES, ROOT, SETTINGS, Release
+from support.releases import RELEASES, ROOT, SETTINGS
 
 pytestmark = pytest.mark.slow
 
@@ -43,8 +43,8 @@ class Installation:
         assert "as a watch reported them" in output
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_demo_runs_after_pip_upgrade_from_earlier_version(release: Release, tmp_path: Path) -> None:
+def test_demo_runs_after_pip_upgrade_from_the_previous_release(tmp_path: Path) -> None:
+    release = RELEASES[-1]
     installation = Installation(tmp_path)
     installation.run("pip", "install", f"{CLONE}@{release.commit}")
     assert installation.version() == release.reported_version

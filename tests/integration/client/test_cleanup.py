@@ -56,9 +56,8 @@ async def test_rejected_release_returns_false_and_invalidates_lease_locally(quor
         assert (await lease.release(), lease.remaining()) == (False, 0)
 
 
-async def test_step_down_rejects_the_wrong_term_even_with_an_older_node(quorum: FakeQuorum) -> None:
+async def test_step_down_rejects_the_wrong_term(quorum: FakeQuorum) -> None:
     node = await quorum.node()
-    node.hello = replace(node.hello, level=wire.STEP_DOWN_TERM_LEVEL - 1)
     async with leaderlease.connect(node.endpoint) as client:
         lease = await client.acquire(NAME, "alice")
         with pytest.raises(leaderlease.NotHolder):

@@ -31,13 +31,13 @@ from support.waiting import until_async
 class End:
     """A node's peer layer, with a record of the link changes and client endpoints that it reports."""
 
-    def __init__(self, name: str, address: str, stored: dict[str, str], level: int = LEVEL, **configured: str) -> None:
+    def __init__(self, name: str, address: str, stored: dict[str, str], **configured: str) -> None:
         self.address = address
         self.changes: list[tuple[str, bool]] = []
         self.told = Endpoints(())
         configuration = Configuration("cluster", 1, tuple(Member(one, one, stored[one]) for one in stored))
         role = "peer" if name in stored else LEARNER
-        hello = Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, "cluster", name, 1, "boot", 1, name, address, level=level)
+        hello = Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, "cluster", name, 1, "boot", 1, name, address, level=LEVEL)
         self.peers = bare_peers(
             Directory(configuration, MemoryStorage(MemoryDisk(name)), lambda: hello),
             name,
@@ -119,7 +119,7 @@ async def test_member_can_be_reached_at_its_configured_stored_or_advertised_addr
 async def test_members_reconnect_after_swapping_addresses() -> None:
     at_a, at_b, at_c = addresses(3)
     stored, now = {"a": at_b, "b": at_a, "c": at_c}, {"a": at_a, "b": at_b, "c": at_c}
-    ends = [End(name, now[name], stored, LEVEL, **now) for name in now]
+    ends = [End(name, now[name], stored, **now) for name in now]
     async with listening(*ends):
         for end in ends:
             end.peers.start()
@@ -213,7 +213,7 @@ async def test_missing_member_is_dialed_at_each_address_at_least_every_two_secon
 
 async def test_node_sends_clients_the_endpoints_of_the_current_members() -> None:
     stored = dict(zip("abc", addresses(3), strict=True))
-    a, b, c = (End(name, stored[name], stored, level) for name, level in (("a", LEVEL), ("b", LEVEL), ("c", 2)))
+    a, b, c = (End(name, stored[name], stored) for name in stored)
     own, others = MemberEndpoint("a", "a:7400"), MemberEndpoint("b", "b:7400")
     a.peers.announce(own)
     async with listening(a, b, c):
@@ -222,7 +222,6 @@ async def test_node_sends_clients_the_endpoints_of_the_current_members() -> None
         await until_async(lambda: a.reaches("b") and c.reaches("a"))
         b.peers.announce(others)
         await until_async(lambda: a.told == Endpoints((own, others, MemberEndpoint("c"))), 10)
-        assert c.told == Endpoints(()), "a node of an earlier release would close the connection"
         configuration = a.peers.directory.configuration
         a.peers.follow(configuration.next(configuration.members[1:2]))
         assert a.told == Endpoints((others,))

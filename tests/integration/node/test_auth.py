@@ -132,7 +132,7 @@ def test_peer_port_does_not_respond_without_client_certificate(secured: Secured)
     def answer() -> bytes:
         with socket.create_connection(where, 10) as raw, context.wrap_socket(raw, server_hostname="127.0.0.1") as peer:
             try:
-                peer.sendall(PEER.encode([wire.Hello("client", 1, 1)]))
+                peer.sendall(PEER.encode([wire.own_hello("client")]))
                 return peer.recv(1_000)
             except (ssl.SSLError, ConnectionError):
                 return b""

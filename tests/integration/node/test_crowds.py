@@ -14,14 +14,14 @@ from leaderlease.node.config import NodeConfig
 from leaderlease.node.descriptors import CONNECTIONS_MAX, RESERVED, raise_descriptor_limit
 from leaderlease.node.node import Node
 from leaderlease.wire.codec import CLIENT
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
+from leaderlease.wire.session import Hello, Refused, own_hello
 from support.bare import bare_server
 from support.caller import Caller, call
 from support.nodes import CLUSTER, Cluster
 from support.program import free_ports
 from support.waiting import until_async
 
-SELF = Hello("node", PROTOCOL_MIN, PROTOCOL_MAX)
+SELF = own_hello("node")
 
 
 @pytest.fixture
@@ -69,13 +69,13 @@ async def test_connections_over_the_limit_are_rejected_or_dropped(
     try:
         for _ in range(3):
             callers.append(await call(listening, CLIENT))
-            callers[-1].connection.push(Hello("client", PROTOCOL_MIN, PROTOCOL_MAX))
+            callers[-1].connection.push(own_hello("client"))
             assert isinstance(await callers[-1].next(), Hello)
         silent = [await call(listening, CLIENT) for _ in range(2)]
         await until_async(lambda: len(server._connections) == 5)
         dropped = await call(listening, CLIENT)
         assert isinstance(await dropped.next(), str), "the node must close it without waiting for a hello"
-        silent[0].connection.push(Hello("client", PROTOCOL_MIN, PROTOCOL_MAX))
+        silent[0].connection.push(own_hello("client"))
         answer = await silent[0].next()
         assert isinstance(answer, Refused)
         assert "3 connections" in answer.text

@@ -14,7 +14,7 @@ from leaderlease.node.peer_directory import QUARANTINED, Directory
 from leaderlease.paxos.membership import Configuration, Member
 from leaderlease.paxos.messages import Ping, Pong, Renew, Renewed
 from leaderlease.wire.codec import PEER
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
+from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
 from support.bare import bare_peers
 from support.memory import MemoryDisk, MemoryStorage
 from support.refusals import names
@@ -25,7 +25,9 @@ CONFIGURATION = Configuration("cluster", 1, tuple(Member(name, f"node-{name}", "
 def hello_of(member: str, incarnation: int = 1, cluster: str = "cluster") -> Hello:
     """Return the hello message that the member would send."""
     boot = f"{member}/{incarnation}"
-    return Hello("peer", PROTOCOL_MIN, PROTOCOL_MAX, cluster, member, incarnation, boot, 1, f"node-{member}")
+    return Hello(
+        "peer", PROTOCOL_MIN, PROTOCOL_MAX, cluster, member, incarnation, boot, 1, f"node-{member}", level=LEVEL
+    )
 
 
 class End:

@@ -13,7 +13,8 @@ from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Ping, Pong
 from leaderlease.storage.sqlite import open_storage
 from leaderlease.wire.codec import CLIENT, PEER
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, GoAway, Hello
+from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, GoAway, Hello, own_hello
+from leaderlease.wire.session.members import Endpoints
 from support import messages as said
 from support.caller import WAIT_S, Caller, call
 from support.nodes import CLUSTER
@@ -50,9 +51,10 @@ async def _serving(data: Path) -> tuple[Node, "asyncio.Task[None]"]:
 
 async def _greeted(listening: asyncio.Server, *, is_peer: bool) -> Caller:
     caller = await call(listening, PEER if is_peer else CLIENT)
-    member = Hello("peer", PROTOCOL_MIN, PROTOCOL_MAX, CLUSTER, "u2", 1, "life", 1, "n2")
-    caller.connection.push(member if is_peer else Hello("client", PROTOCOL_MIN, PROTOCOL_MAX))
+    member = Hello("peer", PROTOCOL_MIN, PROTOCOL_MAX, CLUSTER, "u2", 1, "life", 1, "n2", level=LEVEL)
+    caller.connection.push(member if is_peer else own_hello("client"))
     assert isinstance(await caller.next(), Hello)
+    assert isinstance(await caller.next(), Endpoints)
     return caller
 
 

@@ -10,7 +10,7 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from leaderlease.paxos.messages import Ping
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
 from support.bare import bare_server
 from support.nodes import CLUSTER, Cluster
 from support.waiting import until, until_async
@@ -78,7 +78,7 @@ async def test_r9_invariant_violation_while_handling_peer_message_stops_node(
 
 
 def _hello(role: str = "client", low: int = PROTOCOL_MIN, high: int = PROTOCOL_MAX, cluster: str = "") -> Hello:
-    return Hello(role, low, high, cluster)
+    return Hello(role, low, high, cluster, level=LEVEL)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from leaderlease.node import peers as peers_module
 from leaderlease.node.peer_directory import LEARNER, Directory
 from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
 from support.bare import bare_peers
 from support.memory import MemoryDisk, MemoryStorage
 from support.pings import answer_ping
@@ -60,7 +60,9 @@ def make_peers(
 ) -> Peers:
     """Create the peer layer of one member."""
     storage = MemoryStorage(MemoryDisk(name), boot_nonce=boot_nonce)
-    hello = Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, "cluster", name, 1, boot_nonce, 1, name, address=address)
+    hello = Hello(
+        role, PROTOCOL_MIN, PROTOCOL_MAX, "cluster", name, 1, boot_nonce, 1, name, address=address, level=LEVEL
+    )
     peers = bare_peers(
         Directory(configuration, storage, lambda: hello),
         name,

@@ -8,7 +8,7 @@ import pytest
 
 from leaderlease.node.server import DRAIN_MAX_S, DRAIN_PAUSE_S, SILENCE_CHECK_S, SILENCE_MAX_S, SessionServer
 from leaderlease.wire.codec import CLIENT
-from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, GoAway, Hello
+from leaderlease.wire.session import GoAway, Hello, own_hello
 from support.bare import bare_server
 from support.caller import Caller, call
 from support.nodes import Cluster
@@ -19,7 +19,7 @@ PERIOD_MS = 1_000 * SILENCE_CHECK_S
 
 async def _client(listening: asyncio.Server, name: str) -> Caller:
     client = await call(listening, CLIENT)
-    client.connection.push(Hello("client", PROTOCOL_MIN, PROTOCOL_MAX, name=name))
+    client.connection.push(own_hello("client", name=name))
     assert isinstance(await client.next(), Hello)
     return client
 
@@ -31,7 +31,7 @@ async def test_silent_client_is_disconnected_and_its_session_closed() -> None:
     """
     cluster = Cluster()
     node = cluster[1]
-    hello = Hello("node", PROTOCOL_MIN, PROTOCOL_MAX)
+    hello = own_hello("node")
     server = bare_server(node.sessions, lambda: hello, node.authenticator)
     listening = await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0)
     try:
@@ -58,7 +58,7 @@ async def test_silent_client_is_disconnected_and_its_session_closed() -> None:
 async def test_closed_connection_is_freed_without_the_garbage_collector() -> None:
     """Full collections are rare in a node, so its memory would grow with each client that comes and goes."""
     node = Cluster()[1]
-    server = bare_server(node.sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), node.authenticator)
+    server = bare_server(node.sessions, lambda: own_hello("node"), node.authenticator)
     gc.disable()
     try:
         async with await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0) as listening:
@@ -73,9 +73,7 @@ async def test_closed_connection_is_freed_without_the_garbage_collector() -> Non
 
 def _crowded(cluster: Cluster, clients: int) -> SessionServer:
     """Return a server whose connections have no sockets, so outgoing messages stay queued."""
-    server = bare_server(
-        cluster[1].sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), cluster[1].authenticator
-    )
+    server = bare_server(cluster[1].sessions, lambda: own_hello("node"), cluster[1].authenticator)
     for _ in range(clients):
         server.on_made(server.accept())
     return server

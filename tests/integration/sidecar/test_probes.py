@@ -17,7 +17,7 @@ from support.application import Application
 from support.durations import LONG_LEASE
 from support.endpoints import LeaseEndpoint
 from support.program import Program, free_ports
-from support.releases import RELEASES, Release, unpack
+from support.releases import RELEASES, unpack
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
 
@@ -68,9 +68,8 @@ def test_startup_probe_passes_when_the_lease_endpoint_answers(nodes: LocalQuorum
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_startup_probe_passes_with_the_sidecar_of_an_earlier_release(release: Release, tmp_path: Path) -> None:
-    code = unpack(release)
+def test_startup_probe_passes_with_the_sidecar_of_the_previous_release(tmp_path: Path) -> None:
+    code = unpack(RELEASES[-1])
     port, pod_port, nowhere = free_ports(3)
     addresses = ("--listen", f"127.0.0.1:{port}", "--listen-pod", f":{pod_port}", "--endpoints", f"127.0.0.1:{nowhere}")
     sidecar = Program("sidecar", tmp_path / "sidecar.log")

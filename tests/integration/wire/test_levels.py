@@ -2,6 +2,7 @@
 
 ``levels/N.txt`` lists the messages of level N. Never edit the file for a released level. Instead, increase ``LEVEL``
 and save the output of ``python -P tests/support/wire_schema.py`` as the next file.
+Delete the files below ``LEVEL_MIN``.
 """
 
 import asyncio
@@ -18,6 +19,7 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.peer_directory import Directory
 from leaderlease.wire.codec import CLIENT, PEER, Codec
 from leaderlease.wire.session import LEVEL, Hello, own_hello
+from leaderlease.wire.session.handshake import LEVEL_MIN
 from support.bare import bare_server
 from support.caller import call
 from support.nodes import Cluster
@@ -33,7 +35,7 @@ def test_message_schema_matches_snapshot_of_current_protocol_level() -> None:
     assert describe() == recorded(LEVEL)
 
 
-@pytest.mark.parametrize("level", range(LEVEL))
+@pytest.mark.parametrize("level", range(LEVEL_MIN, LEVEL))
 def test_message_schema_is_backward_compatible_with_earlier_protocol_levels(level: int) -> None:
     assert set(recorded(level)) - set(describe()) == set()
 
@@ -61,7 +63,7 @@ def answer_to(hello: Hello, port: int, codec: Codec[Any, Any]) -> Hello:
     raise AssertionError("the node closed the connection without an answer")
 
 
-@pytest.mark.parametrize("level", [0, LEVEL, LEVEL + 1])
+@pytest.mark.parametrize("level", [LEVEL_MIN, LEVEL, LEVEL + 1])
 def test_node_replies_to_hello_with_its_own_protocol_level(quorum: LocalQuorum, level: int) -> None:
     (node,) = quorum.nodes
     assert answer_to(Hello("client", 1, 1, level=level), node.client_port, CLIENT).level == LEVEL
@@ -73,25 +75,23 @@ async def test_node_and_client_learn_each_others_protocol_level() -> None:
     server = bare_server(node.sessions, lambda: Hello("node", 1, 1, level=LEVEL + 1), node.authenticator)
     async with await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0) as listening:
         earlier = await call(listening, CLIENT)
-        earlier.connection.push(Hello("client", 1, 1, name="earlier"))
+        earlier.connection.push(Hello("client", 1, 1, name="earlier", level=LEVEL_MIN))
         await earlier.next()
         async with leaderlease.connect(f"127.0.0.1:{listening.sockets[0].getsockname()[1]}", name="sdk") as client:
             levels = {session.name: session.level for session in node.sessions.open_sessions}
-            assert levels == {"earlier": 0, "sdk": LEVEL}
+            assert levels == {"earlier": LEVEL_MIN, "sdk": LEVEL}
             assert client._core.exchange.hello.level == LEVEL + 1
         earlier.connection.drop("the test has ended")
         await until_async(lambda: not node.sessions.open_sessions)
         server.close()
 
 
-def test_node_tracks_the_protocol_level_of_a_peer_across_upgrades_and_rollbacks(
+def test_node_logs_once_that_a_peer_has_another_level(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     cluster = Cluster()
     directory = Directory(cluster.configuration, cluster[1].storage, lambda: own_hello("peer"))
-    assert directory.level("2") == 0
     with caplog.at_level("INFO", "leaderlease.peers"):
-        for start, level in enumerate((LEVEL, 0, 0, LEVEL), 1):
+        for start, level in enumerate((LEVEL, LEVEL_MIN, LEVEL_MIN, LEVEL), 1):
             directory.remember(Hello("peer", 1, 1, member="2", name="node-2", incarnation=start, level=level))
-            assert (directory.level("2"), directory.level("3")) == (level, 0)
-    assert caplog.messages == [f"node-2 has protocol level 0, and this node {LEVEL}"]
+    assert caplog.messages == [f"node-2 has protocol level {LEVEL_MIN}, and this node {LEVEL}"]

@@ -1,8 +1,4 @@
-"""One simulation of scheduled jobs: the real ``JobCall`` and whole nodes in virtual time, from a seed.
-
-All nodes run the current code. An "older" one only reports level 10 to its clients, so it votes and serves no caller.
-``tests/compat/test_jobs.py`` runs the real code of 0.12.0.
-"""
+"""One simulation of scheduled jobs: the real ``JobCall`` and whole nodes in virtual time, from a seed."""
 
 import asyncio
 import random
@@ -12,17 +8,14 @@ from functools import partial
 from typing import NamedTuple
 
 import pytest
-from msgspec.structs import replace
 
 from leaderlease import Client, ConfigError, LeaderLeaseError, Lease
 from leaderlease.client import periods
 from leaderlease.client.core.periods import Period
 from leaderlease.client.periods import Job, JobCall
 from leaderlease.client.queries import raise_record, read_record
-from leaderlease.client.sdk import require_level
 from leaderlease.node.engine.requests.periods import PERIOD, record_of
 from leaderlease.paxos.acceptor import Record
-from leaderlease.wire.session import PERIODS_LEVEL, PeriodRequest
 from leaderlease.wire.session.periods import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from simulation.sets.ledger import Ledger, Rank
 from simulation.sets.machines import Machines
@@ -52,34 +45,23 @@ RECOVERY_S = 10
 
 
 class JobMachines(Machines):
-    """Machines that report what their acceptors store, and whose nodes can pose as older ones.
-
-    Attributes:
-        older: The members that report level 10 to their clients from their next start on.
-    """
+    """Machines that report what their acceptors store."""
 
     def __init__(self, time: VirtualTime) -> None:
-        self.older: set[str] = set()
         self.on_accepted: Callable[[Node, Record], None] = lambda node, record: None
         super().__init__(time)
 
     def _connect(self, member: str) -> None:
         super()._connect(member)
         node, server = self[member], self.servers[member]
-        on_accepted, hello = node.engine.on_accepted, server._hello
+        on_accepted = node.engine.on_accepted
 
         def report(record: Record) -> None:
             self.on_accepted(node, record)
             on_accepted(record)
 
-        def refuse(*_: object) -> None:
-            raise Violation(f"level: the older node {member} has received a request for a record")
-
         node.engine.on_accepted = report
         server._memory.count = lambda sessions: None  # With many callers, it would read the limits of this machine.
-        if member in self.older:
-            server._hello = lambda: replace(hello(), level=PERIODS_LEVEL - 1)
-            node.sessions.routes[PeriodRequest] = node.sessions.routes[PeriodRequest]._replace(handler=refuse)
 
 
 class Caller(NamedTuple):
@@ -131,7 +113,7 @@ class JobWorld(Stage):
         async with asyncio.timeout(FAULTS_S + FINISH_S):
             if self.chance.random() < 0.25:
                 await self._end_era()
-            troubles = (self._break_nodes, self._change_members, self._change_versions)
+            troubles = (self._break_nodes, self._change_members, self._restart_nodes)
             await asyncio.gather(*(self._start(trouble()) for trouble in troubles))
         self.referee.note("last fault")
         await asyncio.gather(*calls)
@@ -183,13 +165,9 @@ class JobWorld(Stage):
             raise Violation(f"progress: without faults, {name} has run {runs} times, and its record is {ledger.latest}")
 
     async def _check_members(self) -> None:
-        """Check that every member reports the latest records, also one that has been older."""
+        """Check that every member reports the latest records."""
         machines = self.machines
         for member in machines.in_service:
-            if member in machines.older:
-                machines.older.remove(member)
-                machines.restart(member)
-                await asyncio.sleep(1)
             client = await machines.client("checker", endpoint(member))
             for name, ledger in self._eras[-1].items():
                 answer = await read_record(client, name)
@@ -298,9 +276,7 @@ class JobWorld(Stage):
 
     async def _race(self, name: str) -> None:
         """Raise and read one record at the same moments as the other racers, mostly at another node."""
-        client = self._connect(name)
-        require_level(client, PERIODS_LEVEL, "the race")
-        async with client:
+        async with self._connect(name) as client:
             while self._has_faults:
                 await asyncio.sleep(0.5 - _now_s() % 0.5 + self.chance.uniform(0, 0.006) * self.machines.delay_ms)
                 start_s = int(2 * _now_s()) // 4 + self.chance.randint(0, 1)
@@ -311,18 +287,12 @@ class JobWorld(Stage):
 
     # --- administrators --------------------------------------------------------------------------------------
 
-    async def _change_versions(self) -> None:
-        """Roll single nodes back and upgrade them. A rollback leaves two nodes that serve callers."""
-        machines = self.machines
+    async def _restart_nodes(self) -> None:
+        """Restart single nodes, as an upgrade does."""
         while await self._goes_on(12):
-            member = self.chance.choice(machines.in_service)
-            if member in machines.older:
-                self.referee.note("node upgraded", member)
-                machines.older.remove(member)
-            elif len(set(machines.in_service) - machines.older) > 2:
-                self.referee.note("node rolled back", member)
-                machines.older.add(member)
-            machines.restart(member)
+            member = self.chance.choice(self.machines.in_service)
+            self.referee.note("node upgraded", member)
+            self.machines.restart(member)
 
     async def _end_era(self) -> None:
         """Break nodes for a while. Then give up the quorum, wait for the longest grant (F3), and begin the next era."""

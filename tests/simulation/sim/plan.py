@@ -121,7 +121,6 @@ class Shelving:
         kept: The number of unused vacant leases that a node keeps in memory.
         page: The number of records in one read.
         stored: The number of vacant leases with which the first disks start.
-        earlier_readers: The machines that ask for copies without sums.
     """
 
     kept: int
@@ -130,7 +129,6 @@ class Shelving:
     page: int
     digest_ms: int
     stored: int
-    earlier_readers: tuple[str, ...]
 
 
 @dataclass(frozen=True)
@@ -331,7 +329,6 @@ def _add_shelving(plan: Plan) -> None:
         page=draw.choice([2, 4, 16]),
         digest_ms=draw.choice([700, 2_000]),
         stored=draw.choice([0, 3, 12]),
-        earlier_readers=tuple(name for name in plan.node_names if draw.random() < 0.1),
     )
     # A declared lease stays in memory.
     plan.is_declared, plan.auto_declare = plan.is_declared and draw.random() < 0.15, True

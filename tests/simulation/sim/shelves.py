@@ -124,9 +124,6 @@ class ShelfChecker:
             self._counts["buckets were compared"] += 1
         elif kind is CopyPage and message.is_end:
             self._counts["a copy omitted leases"] += message.is_partial
-            self._counts["an earlier release was sent the leases on disk"] += (
-                node.driver.acceptor.is_partial and not message.is_partial
-            )
             leases = self._leases(node)
             for reader in self._world.nodes.values():
                 if reader.member == target:

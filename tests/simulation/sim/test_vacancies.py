@@ -25,7 +25,6 @@ COMMON = {
     "an epoch was opened with leases only on disk",
     "a compaction dropped a lease that was only on disk",
     "a learner took over a lease",
-    "an earlier release was sent the leases on disk",
 }
 RARE = {
     "a closed member took over a lease",

@@ -7,17 +7,14 @@ so these limits are lowered for its duration.
 import random
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from unittest.mock import patch
-
-from msgspec.structs import replace
 
 from leaderlease.node.engine.core import vacant
 from leaderlease.node.engine.members import catchup, compaction, differences
 from leaderlease.paxos import copies, unloaded
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
-from leaderlease.paxos.messages import CopyRequest
 from leaderlease.paxos.register import LEASE, Record
 from simulation.sim.shelves import ShelfChecker
 
@@ -76,15 +73,8 @@ class Vacancies:
         self.checker.look()
 
     def started(self, node: "Node") -> None:
-        """Check a new node from now on. Some machines ask for copies as a release below protocol level 7 does."""
+        """Check a new node from now on."""
         self.checker.started(node)
-        if node.name in self._shelving.earlier_readers:
-            send = node.driver.send
-
-            def without_sums(member: str, message: Any) -> None:
-                send(member, replace(message, wants_sums=None) if type(message) is CopyRequest else message)
-
-            node.driver.send = without_sums  # type: ignore[method-assign]
 
     def _idle(self) -> None:
         """End the idle time of all leases, and begin it for others: by a release, or else by their expiry."""

@@ -76,18 +76,13 @@ def configure(world: World, names: str, option: str) -> World:
     return world.put(*(host.stopped().with_settings(**OPTIONS[option]) for host in world.named(names)))
 
 
-def downgrade(world: World, names: str) -> World:
-    """Stop the named nodes and downgrade them to an earlier version."""
-    return world.put(*(host.stopped().but(is_earlier=True) for host in world.named(names)))
-
-
 def wait(world: World) -> World:
     """Advance time by ``GRANT_S``, the default maximum lease duration in the model."""
     return world.put(*(_later(host).but(holder_s=max(0.0, host.holder_s - GRANT_S)) for host in world.hosts))
 
 
 def _later(host: Host) -> Host:
-    if host.state != WAITING or host.is_earlier:
+    if host.state != WAITING:
         return host
     # For nodes that are not counting down, more time changes nothing and would only multiply the states.
     facts = host.facts
@@ -220,7 +215,7 @@ VERBS: Final[dict[str, Callable[..., World]]] = {
     "heal": cut,
     "give-up": kubernetes.give_up,
     **{one.__name__: one for one in (kubernetes.install, kubernetes.uninstall, kubernetes.forget)},
-    **{one.__name__: one for one in (found, join, start, stop, configure, downgrade, wait, timeout, cut)},
+    **{one.__name__: one for one in (found, join, start, stop, configure, wait, timeout, cut)},
     **{one.__name__: one for one in (wipe, damage, snapshot, restore)},
     **{one.__name__: _at_quorum(one) for one in (add, remove, lease, declare, lock, confirm)},
 }

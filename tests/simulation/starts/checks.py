@@ -186,7 +186,7 @@ def harms(world: World) -> Iterator[str]:
     """
     for quorum in quorums(world):
         for one in quorum.voters:
-            has_tried = one.facts.answers is not None or one.is_earlier
+            has_tried = one.facts.answers is not None
             one = one if has_tried else note_hellos(world, one, contacts(world, one, has_listened=False))
             require(not one.truth.is_warned, "a disk grants after it could reach evidence against it")
         if any(era >= quorum.era for era in world.founded[: quorum.history]):

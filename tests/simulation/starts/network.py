@@ -3,15 +3,12 @@
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from leaderlease.conventions.eras import cluster_of
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle.evidence import addresses_to_dial
 from leaderlease.node.lifecycle.facts import Disk, Facts
-from leaderlease.node.lifecycle.report import standing_in, standing_of
-from leaderlease.paxos.membership import encode_configuration
-from leaderlease.wire.session import own_hello
+from leaderlease.node.lifecycle.report import standing_of
 from leaderlease.wire.standing import WAITING, Standing
-from simulation.starts.world import CLUSTER, DOWN, Host, World, member_on, name_at, peers_of, remembered
+from simulation.starts.world import DOWN, Host, World, member_on, name_at, peers_of, remembered
 
 _STRANGER: Final = Facts(settings=NodeConfig(name="x", data=Path("/data"), peers=peers_of("x")), disk=Disk())
 """The ``Facts`` of a node that knows no peer addresses."""
@@ -20,20 +17,7 @@ _STRANGER: Final = Facts(settings=NodeConfig(name="x", data=Path("/data"), peers
 @remembered
 def standing(host: Host) -> Standing:
     """Return the lifecycle status (``Standing``) that the host advertises in its hello message."""
-    if not host.is_earlier:
-        return standing_of(host.facts, host.state)
-    settings, configuration = host.settings, host.configuration
-    hello = own_hello(
-        "peer",
-        member=host.member,
-        name=host.name,
-        address=settings.address,
-        cluster=configuration.cluster if configuration else "",
-        configuration=encode_configuration(configuration) if configuration else b"",
-        initial=tuple(dict(settings.peers)),
-        initial_cluster=cluster_of(CLUSTER, settings.era),
-    )
-    return standing_in(hello)
+    return standing_of(host.facts, host.state)
 
 
 def expected_at(caller: Host, name: str) -> str:
@@ -72,7 +56,7 @@ def _dialer(host: Host) -> Dialer:
     else:
         dials = {member.address for member in (host.joined or host.configuration).members}
     names = addresses_to_dial(_STRANGER, [standing(host)])
-    is_searching = host.state == WAITING and not host.is_earlier
+    is_searching = host.state == WAITING
     return Dialer(host.name, frozenset(map(name_at, dials)), frozenset(map(name_at, names)), is_searching)
 
 

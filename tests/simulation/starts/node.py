@@ -21,8 +21,6 @@ from simulation.starts.world import Host, Truth, World, name_at, quorums, rememb
 def started(host: Host) -> Host:
     """Return the host after a restart. The node makes its first decision before it dials any peer."""
     host = host.stopped().but(state=WAITING)
-    if host.is_earlier:
-        return host
     if host.facts.disk.is_damaged and not host.settings.replace_damaged:
         return host.stopped()
     host = host.but(facts=note_own_disk(host.facts))
@@ -31,8 +29,6 @@ def started(host: Host) -> Host:
 
 def step(world: World, me: Host) -> World:
     """Return the model state after the running node ``me`` has exchanged hellos and acted on them once."""
-    if me.is_earlier:
-        return world.put(_as_earlier_release(world, me))
     # In the first round of a process, no incoming connection has arrived yet.
     heard = contacts(world, me, has_listened=me.facts.answers is not None)
     me, decision = _think(me, heard)
@@ -146,19 +142,3 @@ def _set_aside(me: Host, *, carries: bool) -> Host:
         return blank.with_truth(has_lock=False, declared=Truth().declared)
     era = configuration.era if configuration else history.copied[1]
     return blank.but(carried=merge([me.carried, carry(me.registers, era)]))
-
-
-def _as_earlier_release(world: World, me: Host) -> Host:
-    """Run one step of a node that runs an earlier version.
-
-    Such a node does not record the highest known era. It moves its data aside as soon as a later era is requested, and
-    waits for another node to create the cluster.
-    """
-    if me.configuration is not None:
-        if me.settings.era > me.configuration.era:
-            return me.formatted().but(truth=Truth())
-        return me.but(state=VOTING)
-    for one in contacts(world, me, has_listened=False):
-        if one.state == VOTING and one.configuration is not None and one.configuration.member(me.member):
-            return me.with_disk(configuration=one.configuration).with_truth(history=one.truth.history)
-    return me

@@ -75,11 +75,6 @@ SCENARIOS: Final = {
         "join c/cd 1, found d/cd 1, found c/cd 1, cut ab cd, heal, wait, timeout",
         short=5, full=8, harms=(OLD,),
     ),
-    "earlier-release": Scenario(
-        "downgrade bc, found abc 0",
-        "found a/abc 1, found bc/abc 1, found abc 0, found b/abc 2, wipe a, wipe bc, cut a bc, heal, wait",
-        short=5, full=6, harms=(AGAIN,),
-    ),
     "grants": Scenario(
         "found abc 0",
         "lease, configure a long-grant, found a/abc 1, found bc/abc 1, wipe bc, stop a, start a, wait",

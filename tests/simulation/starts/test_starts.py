@@ -61,7 +61,6 @@ def test_reinstall_restores_quorum_without_manual_steps(actions: str, era: int) 
         ("found abc 0, wipe bc, found abc 1, wait, found abc 0", 1),
         ("join bc/abc, found a/abc 0", 0),
         ("found abc 0, wipe bc, configure b long-grant, join bc/abc 1, found a/abc 1, wait, timeout, wait", 1),
-        ("downgrade bc, found abc 0, found abc 1, wait", 1),
         ("found abc 0, damage a, wipe b, found abc 1, wait", 1),
     ],
 )

@@ -74,7 +74,6 @@ class Host(Struct, frozen=True, kw_only=True, cache_hash=True):
         joined: The configuration whose members the node copies data from while it is a learner.
         is_timed: Whether the node exits after the bootstrap timeout and is restarted by a supervisor.
         is_removed: Whether the disk records that the node was removed from the cluster (K8).
-        is_earlier: Whether the node runs an earlier release.
         pod_uid: The UID of the node's pod, if it runs in Kubernetes.
         formats: The number of times that the disk has been given a new identity.
         saw_quorum: Ground truth: whether the node has met a quorum of other hosts since an administrator started it.
@@ -89,7 +88,6 @@ class Host(Struct, frozen=True, kw_only=True, cache_hash=True):
     joined: Configuration | None = None
     is_timed: bool = False
     is_removed: bool = False
-    is_earlier: bool = False
     pod_uid: str = ""
     formats: int = 0
     truth: Truth = Truth()

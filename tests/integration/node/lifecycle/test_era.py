@@ -4,16 +4,15 @@ import shutil
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from leaderlease.client.blocking.client import connect
-from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig, check_config, parse_peers
 from leaderlease.node.lifecycle.decision import Wait
-from leaderlease.wire.session import Hello
 from support.durations import SHORT_LEASE
-from support.founders import decision_after
+from support.founders import decision_after, ready_founder
 from support.nodes import CLUSTER
 
 LEASE = "shop/billing"
@@ -50,19 +49,13 @@ def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path
     assert lease.term == ERA_1 + 2
 
 
-@pytest.mark.parametrize(("cluster", "software"), [(CLUSTER, "0.2.0"), ("", "0.1.0")])
-def test_bootstrap_requires_same_era_option_on_all_nodes(cluster: str, software: str) -> None:
-    """Nodes with different ``--era`` values would compute different cluster configurations.
-
-    A version that does not support ``--era`` would also restart terms at 1.
-    """
+def test_bootstrap_requires_same_era_option_on_all_nodes() -> None:
+    """Nodes with different ``--era`` values would compute different cluster configurations."""
     peers = parse_peers("a=h:1,b=h:2")
-    names = tuple(name for name, _ in peers)
     config = NodeConfig(name="a", data=Path("d"), peers=peers, cluster=CLUSTER, era=1, bootstrap=True)
-    other = Hello("peer", 1, 1, member="2", name="b", initial=names, initial_cluster=cluster, software=software)
-    assert isinstance(decision_after(config, "1", {"b": other}), Wait)
-    same = Hello("peer", 1, 1, member="2", name="b", initial=names, initial_cluster=cluster_of(CLUSTER, 1))
-    found = decision_after(config, "1", {"b": same}).configuration
+    same = replace(config, name="b")
+    assert isinstance(decision_after(config, "1", {"b": ready_founder(replace(same, era=2), "2")}), Wait)
+    found = decision_after(config, "1", {"b": ready_founder(same, "2")}).configuration
     assert (found.era, found.cluster != CLUSTER) == (1, True)
 
 
