@@ -1,13 +1,13 @@
 """Tests in which a node abandons an attempt and the same candidate acquires the lease through another node (S5).
 
-A 0.1.0 client can reuse the nonce of a cancelled request. A client of any version may already have switched nodes when
-its old request is rejected because the lease declaration has changed.
+Another process can resume the nonce of a cancelled request. A client may also have switched nodes by the time its old
+request is rejected because the lease declaration has changed.
 """
 
 import pytest
 
 from leaderlease.paxos.messages import Accept, Accepted, Chosen, Renew
-from leaderlease.wire.session import CancelRequest, Granted, KeepAlive, KeptAlive, Lost, Spec
+from leaderlease.wire.session import CancelRequest, Granted, KeptAlive, Lost, Spec
 from support.core import ALICE, BOB
 from support.nodes import KEY, Cluster, declare, holding, of_kind
 
@@ -90,7 +90,7 @@ def test_s5_late_keepalive_does_not_elect_a_candidate_that_is_no_longer_eligible
     declare(cluster, Spec(60_000))
     alice, bob = holding(cluster), cluster[1].client("bob")
     request = bob.acquire(BOB)
-    bob.tell(KeepAlive(2, wants_list=False))
+    bob.answers_probes = False
     cluster.run(2_000)
     alice.release(ALICE)
     cluster.run(20)
@@ -99,7 +99,7 @@ def test_s5_late_keepalive_does_not_elect_a_candidate_that_is_no_longer_eligible
         bob.tell(CancelRequest(request, is_final=True))
     else:
         declare(cluster, Spec(60_000, mode="Paused"))
-    bob.tell(KeepAlive(3, wants_list=False))
+    bob.keepalive()
     cluster.run(1_000)
     assert not bob.got(Granted)
     assert not cluster[1].is_live()

@@ -88,7 +88,7 @@ def test_candidate_is_elected_even_if_its_first_proposal_reached_only_one_node()
     """
     cluster = Cluster()
     bob = cluster[1].client("bob")
-    bob.tell(KeepAlive(0, wants_list=False))
+    bob.answers_probes = False
     cluster.crash(3)
     cluster.loses = of_kind(Accept, source="1", target="2")
     bob.acquire(BOB, duration_ms=None)

@@ -236,10 +236,9 @@ def test_s5_unresponsive_candidate_is_skipped_until_it_responds_again() -> None:
     cluster = Cluster()
     alice, bob, charlie = holding(cluster), cluster[1].client("bob"), cluster[1].client("charlie")
     for client, who in ((bob, BOB), (charlie, CHARLIE)):
-        client.tell(KeepAlive(0, wants_list=False))
+        client.answers_probes = client is charlie
         client.acquire(who)
     cluster.run(1_500)
-    charlie.tell(KeepAlive(2, wants_list=False))
     alice.release(ALICE)
     cluster.run(1_000)
     assert [answer.asks for answer in bob.got(KeptAlive)].count(True) == 1
@@ -247,7 +246,7 @@ def test_s5_unresponsive_candidate_is_skipped_until_it_responds_again() -> None:
     assert [granted.term for granted in charlie.got(Granted)] == [2]
     charlie.release(CHARLIE)
     cluster.run(1_000)
-    bob.tell(KeepAlive(3, wants_list=False))
+    bob.tell(KeepAlive(3))
     cluster.run(100)
     assert [(granted.term, granted.seq) for granted in bob.got(Granted)] == [(3, 3)]
 
@@ -256,13 +255,13 @@ def test_s5_silent_candidate_is_granted_lease_after_it_responds() -> None:
     """The lease's validity is measured from the candidate's response."""
     cluster = Cluster()
     alice, bob = holding(cluster), cluster[1].client("bob")
-    bob.tell(KeepAlive(0, wants_list=False))
+    bob.answers_probes = False
     bob.acquire(BOB)
     cluster.run(5_000)
     alice.release(ALICE)
     cluster.run(10)
     assert not bob.got(Granted)
-    bob.tell(KeepAlive(7, wants_list=False))
+    bob.tell(KeepAlive(7))
     cluster.run(10)
     assert [(granted.term, granted.seq) for granted in bob.got(Granted)] == [(2, 7)]
 
