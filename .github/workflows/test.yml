@@ -14,9 +14,13 @@ concurrency:
 
 jobs:
   ci:
-    name: Tests
+    name: Tests (${{ matrix.part }})
     runs-on: ubuntu-24.04
     timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [bare, lint, simulation, integration, compat, faults, kubernetes, e2e]
     permissions:
       contents: read
     steps:
@@ -31,7 +35,9 @@ jobs:
         with:
           init-shell: none
           post-cleanup: none
-      - run: sudo --preserve-env env "PATH=$PATH" make ci
+      - run: sudo --preserve-env env "PATH=$PATH" make ci "PARTS=$PARTS"
+        env:
+          PARTS: ${{ matrix.part }}
 
   # The other tests use a base image of their own. Nothing is pushed.
   images:

@@ -42,3 +42,8 @@ def test_only_the_jobs_that_publish_may_write_and_they_wait_for_their_checks() -
         ("site/publish", "pages", "build"),
         ("site/publish", "id-token", "build"),
     }
+
+
+def test_each_part_of_ci_has_a_job() -> None:
+    (parts,) = re.findall(r"(?m)^KNOWN='(.+)'$", (ROOT / ".ci" / "run").read_text())
+    assert JOBS["test/ci"]["strategy"]["matrix"]["part"] == parts.split()
