@@ -1,10 +1,12 @@
 """Settings and fixtures for the tests of every level."""
 
+import argparse
 import contextlib
 import logging
 import os
 import sys
 import tempfile
+import zlib
 from collections.abc import Generator
 from pathlib import Path
 
@@ -29,6 +31,23 @@ if str(TESTS) not in sys.path:
 pytest.register_assert_rewrite("support", "e2e.harness")
 
 from support import signals  # noqa: E402  (after the path is set)
+
+
+def _share(text: str) -> tuple[int, int]:
+    number, _, count = text.partition("/")
+    if not (number.isdecimal() and count.isdecimal() and 1 <= int(number) <= int(count)):
+        raise argparse.ArgumentTypeError(f"invalid value {text!r}: must be NUMBER/COUNT, from 1/4 to 4/4 for example")
+    return int(number), int(count)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--share", type=_share, default=(1, 1), help="run only this share of the cases, such as 2/4")
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Apply ``--share``. A case's name decides its share, so that it stays there when other cases are added."""
+    number, count = config.getoption("share")
+    items[:] = [item for item in items if zlib.crc32(item.nodeid.encode()) % count == number - 1]
 
 
 def pytest_configure(config: pytest.Config) -> None:

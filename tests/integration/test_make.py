@@ -1,4 +1,7 @@
-"""How `make` selects tests. Each case only prints the commands."""
+"""How `make` selects tests. Each case only prints the commands or the selected cases."""
+
+import subprocess
+import sys
 
 import pytest
 
@@ -18,5 +21,13 @@ def test_paths_that_are_not_in_one_level_are_refused(tests: str) -> None:
 
 def test_variables_left_in_the_environment_do_not_narrow_a_run() -> None:
     targets = ("--dry-run", "sim", "mutants", "ci", "nightly")
-    left = {"MINUTES": "3", "SEED": "51", "ONLY": "3", "SAMPLE": "3", "PARTS": "lint"}
+    left = {"MINUTES": "3", "SEED": "51", "ONLY": "3", "SAMPLE": "3", "CHANGED": "yes", "PARTS": "lint"}
     assert make(*targets, environ=left) == make(*targets)
+
+
+def test_each_case_is_in_exactly_one_share() -> None:
+    def cases(*options: str) -> list[str]:
+        command = [sys.executable, "-m", "pytest", "--collect-only", "--quiet", __file__, *options]
+        return [line for line in subprocess.check_output(command, cwd=ROOT, text=True).splitlines() if "::" in line]
+
+    assert sorted(cases("--share=1/2") + cases("--share=2/2")) == sorted(cases()) != []

@@ -49,6 +49,10 @@ class Mutant(NamedTuple):
             found.append(f"{files[0]}::{test}")
         return found
 
+    def files(self, source: Path) -> set[Path]:
+        """Return the source file that the mutant changes, and the files of its tests."""
+        return {self.located(source).path, *(Path(test.partition("::")[0]) for test in self.node_ids())}
+
     def slow_tests(self) -> list[str]:
         """Return the tests that are marked slow as a whole. Only a run shows whether a single case is."""
         return [test for test in self.tests if test.partition("[")[0] in _slow_tests()]

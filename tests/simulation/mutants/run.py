@@ -2,9 +2,10 @@
 
 Each mutant in ``subjects/`` is applied to a copy of ``operator/``, and its tests run in a separate process that
 imports that copy. If WORD arguments are given, only the mutants whose ``name``, ``rule`` or ``place`` contains one of
-the words are run. ``--sample COUNT`` runs only that many of them, the same ones as long as the mutants and ``--seed``
-are the same. The run fails if no mutant is selected, if one survives, cannot be applied or is broken (see
-``stale.py``), or if the tests fail on the original code.
+the words are run. ``--changed`` keeps those whose source file or tests have changed since the latest release.
+``--sample COUNT`` runs only that many of them, the same ones as long as the mutants and ``--seed`` are the same.
+The run fails if no mutant matches the words, if one survives, cannot be applied or is broken (see ``stale.py``), or if
+the tests fail on the original code.
 
 The test processes are forked from the main process, which imports the common dependencies but not ``leaderlease``.
 Forking saves 80% of the cost of starting a new interpreter.
@@ -20,6 +21,7 @@ import shutil
 import signal
 import sqlite3  # noqa: F401
 import ssl  # noqa: F401
+import subprocess
 import sys
 import tempfile
 import time
@@ -58,6 +60,7 @@ sys.path.insert(0, str(TESTS))
 from simulation.mutants.mutant import Mutant  # noqa: E402  (after the path is set)
 from simulation.mutants.stale import stale_error  # noqa: E402
 from simulation.mutants.subjects import MUTANTS  # noqa: E402
+from support.releases import RELEASES  # noqa: E402
 
 
 class Trial(NamedTuple):
@@ -196,10 +199,22 @@ def verdicts(wanted: list[Mutant | None], scratch: Path) -> tuple[dict[Mutant | 
     return found, unchanged
 
 
+def changed_files() -> set[Path]:
+    """Return the files that differ from those of the latest release."""
+    command = ["git", "diff", "--name-only", "-z", RELEASES[-1].commit]
+    return {ROOT / name for name in subprocess.check_output(command, cwd=ROOT, text=True).split("\0")}
+
+
+def affected_by(files: set[Path], mutants: list[Mutant]) -> list[Mutant]:
+    """Return the mutants whose code or tests are in one of the files."""
+    return [mutant for mutant in mutants if mutant.files(ROOT / "operator") & files]
+
+
 def select(arguments: list[str]) -> list[Mutant]:
     """Return the mutants that the command line selects, in the order of ``MUTANTS``."""
     parser = argparse.ArgumentParser(description="Apply one mutant at a time and check that its tests fail.")
     parser.add_argument("words", nargs="*", metavar="WORD")
+    parser.add_argument("--changed", action="store_true")
     parser.add_argument("--sample", type=int, default=len(MUTANTS), metavar="COUNT")
     parser.add_argument("--seed", type=int, default=0)
     options = parser.parse_args(arguments)
@@ -212,6 +227,8 @@ def select(arguments: list[str]) -> list[Mutant]:
     ]
     if not matching:
         parser.error(f"no mutant matches {' or '.join(options.words)}")
+    if options.changed:
+        matching = affected_by(changed_files(), matching)
     sample = set(random.Random(options.seed).sample(matching, min(options.sample, len(matching))))
     return [mutant for mutant in matching if mutant in sample]
 
@@ -219,6 +236,9 @@ def select(arguments: list[str]) -> list[Mutant]:
 def main(arguments: list[str]) -> int:
     """Run the selected mutants, and print each result and a total."""
     wanted = select(arguments)
+    if not wanted:
+        print("the code and the tests of these mutants are those of the latest release")
+        return 0
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="mutants-") as scratch:
         found, unchanged = verdicts([None, *wanted], Path(scratch).resolve())

@@ -74,7 +74,7 @@ def test_fixed_seeds_violate_no_invariant(fixed: Tally) -> None:
 
 @WITHOUT_LIMIT
 @pytest.mark.slow
-def test_new_random_seeds_violate_no_invariant() -> None:
+def test_new_seeds_violate_no_invariant() -> None:
     """A failing run is printed, shrunk and saved."""
     new = _tally(f"new seeds from {FIRST} on", run_all(range(FIRST, 1 << 62), time.monotonic() + 60 * MINUTES))
     assert not new.failed, _explained(new)

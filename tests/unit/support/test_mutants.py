@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from simulation.mutants.mutant import Mutant
-from simulation.mutants.run import select
+from simulation.mutants.run import affected_by, select
 from simulation.mutants.subjects import MUTANTS
 
 ROOT = Path(__file__).parents[3]
@@ -68,6 +68,14 @@ def test_sample_of_the_mutants_depends_only_on_its_seed() -> None:
     first, again, other = (select(["--sample", "20", "--seed", seed]) for seed in "112")
     assert len(first) == len(other) == 20
     assert first == again != other
+
+
+def test_mutant_is_affected_by_a_change_of_its_source_file_or_of_its_tests() -> None:
+    test = "test_every_mutant_names_only_tests_that_ci_runs"
+    mutant = Mutant("changed", "R1", "Acceptor.renew", "def renew", "def other", (test,))
+    assert affected_by({SOURCE / "paxos" / "acceptor.py"}, [mutant]) == [mutant]
+    assert affected_by({Path(__file__)}, [mutant]) == [mutant]
+    assert affected_by({SOURCE / "paxos" / "proposer.py"}, [mutant]) == []
 
 
 def test_run_that_selects_no_mutant_fails(capsys: pytest.CaptureFixture[str]) -> None:
