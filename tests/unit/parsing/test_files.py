@@ -35,6 +35,18 @@ def test_decoded_text_is_independent_of_encoding_and_line_endings(how: str) -> N
     check()
 
 
+@pytest.mark.parametrize("how", SAVED)
+@pytest.mark.parametrize("text", ["", "a", "ab", "abc", "é", "Österreich"])
+def test_text_may_be_tiny_or_begin_with_an_accent(how: str, text: str) -> None:
+    assert decode(SAVED[how](text), "a file", 64) == text
+
+
+@pytest.mark.parametrize("mark", [b"", codecs.BOM_UTF8])
+def test_byte_order_mark_does_not_shift_the_line_of_an_error(mark: bytes) -> None:
+    with raises(ConfigError, "line 3"):
+        decode(mark + b"a\n\n\xfc", "a file", 64)
+
+
 @given(st.binary(max_size=64))
 def test_arbitrary_bytes_decode_or_raise_config_error(content: bytes) -> None:
     """No other exception may escape from ``decode``."""

@@ -5,7 +5,9 @@ node appends its current era and the earlier eras. A read-only file, such as a m
 externally. Lines are never removed automatically.
 """
 
+import codecs
 import errno
+import json
 import os
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,7 +15,7 @@ from typing import Final
 
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import encode_like, read_text
+from leaderlease.parsing.files import read_text
 from leaderlease.paxos.membership import Configuration
 from leaderlease.wire.standing import NO_ERA
 
@@ -57,13 +59,22 @@ def record_eras(path: Path | None, origin: str, configuration: Configuration) ->
         fd = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o644)
         try:
             # People edit this file, too: the last line may lack a newline.
-            os.write(fd, encode_like("\n".join(["", *missing, ""]), os.pread(fd, FILE_BYTES_MAX, 0)))
+            os.write(fd, _encode_like("\n".join(["", *missing, ""]), os.pread(fd, FILE_BYTES_MAX, 0)))
             os.fsync(fd)
         finally:
             os.close(fd)
     except OSError as error:
         if error.errno not in _READ_ONLY:
             raise ConfigError(f"--known-clusters {path}: could not write the file: {error.strerror}") from error
+
+
+def _encode_like(text: str, content: bytes) -> bytes:
+    """Encode ``text`` so that it can be appended to ``content``."""
+    encoding = json.detect_encoding(content).removesuffix("-sig")
+    if encoding in ("utf-16", "utf-32"):
+        # These codecs would write a second byte-order mark, and use the byte order of this machine.
+        encoding += "-le" if content.startswith(codecs.BOM_LE) else "-be"
+    return text.encode(encoding)
 
 
 def _read(path: Path) -> set[str]:

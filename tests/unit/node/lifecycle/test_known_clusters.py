@@ -31,12 +31,15 @@ def test_unreadable_known_clusters_file_is_an_error(tmp_path: Path) -> None:
         is_known(known / "below", CLUSTER)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
 @pytest.mark.parametrize("end", ["", "\n", "\r\n"])
-def test_adding_cluster_preserves_entries_of_manually_edited_file(tmp_path: Path, encoding: str, end: str) -> None:
+def test_adding_cluster_preserves_entries_of_manually_edited_file(
+    tmp_path: Path, encoding: str, mark: str, end: str
+) -> None:
     """The file may lack a final newline, or use the encoding and line endings of a Windows editor."""
     known, other = tmp_path / "known", CLUSTER.replace("5", "6")
-    known.write_bytes(f"{other}{end}".encode(encoding))
+    known.write_bytes(f"{mark}{other}{end}".encode(encoding))
     record_eras(known, CLUSTER, _founded(0))
     assert is_known(known, other)
     assert is_known(known, CLUSTER)
