@@ -11,9 +11,9 @@ from typing import Final
 
 from leaderlease.errors import ConfigError
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request, Response, json_response
+from leaderlease.http.origin import check_same_origin
 from leaderlease.http.router import GET, Route, Router
 from leaderlease.parsing.names import parse_lease
-from leaderlease.ui import origin
 from leaderlease.ui.answers import Answers
 from leaderlease.ui.monitor import Monitor
 from leaderlease.ui.scenes.api import catalog, play
@@ -24,6 +24,18 @@ CONTENT_TYPES: Final = {
     ".js": b"text/javascript; charset=utf-8",
     ".svg": b"image/svg+xml",
 }
+POLICY: Final = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
+    "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+)
+HEADERS: Final = (
+    (b"content-security-policy", POLICY.encode()),
+    (b"x-content-type-options", b"nosniff"),
+    (b"referrer-policy", b"no-referrer"),
+    (b"cross-origin-resource-policy", b"same-origin"),
+    (b"cross-origin-opener-policy", b"same-origin"),
+)
+"""The headers of every response. The page runs only its own files, connects only here, and cannot be framed."""
 
 
 class Site:
@@ -51,14 +63,14 @@ class Site:
     async def handle(self, request: Request) -> Response:
         """Return the response to a request. Errors have the security headers, too."""
         try:
-            origin.check_request(request)
+            check_same_origin(request)
             answer = self._router.handle(request)
             response = answer if isinstance(answer, Response) else await answer
         except HttpError as error:
             response = error.response()
         except ConfigError as error:
             response = HttpError(400, str(error)).response()
-        response.headers += origin.HEADERS
+        response.headers += HEADERS
         return response
 
     def _file(self, request: Request, name: str) -> Response:
