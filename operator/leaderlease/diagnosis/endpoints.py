@@ -20,7 +20,7 @@ from leaderlease.diagnosis.refusals import (
     relayed_cause_of,
     request_refused,
 )
-from leaderlease.diagnosis.sidecars import FORMER, SILENT, obstacle_in, sidecar_cause
+from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
 from leaderlease.parsing.times import format_duration, format_rounded
 
 ANNOTATION: Final = "leaderlease.dev/lease-endpoint"
@@ -79,7 +79,7 @@ def doubts_status(facts: Facts) -> bool:
 def endpoint_obstacle(facts: Facts, pod: PodFacts) -> Cause | None:
     """Return what keeps the program of a pod with a running endpoint from leading, apart from the declaration."""
     report = pod.report or SidecarReport()
-    if obstacle_in(report)[0] == causes.INJECTION_MISSED:
+    if report.cause == causes.INJECTION_MISSED:
         advice = f"Set the label leaderlease.dev/inject={facts.short_name} in the pod template"
         message = "has an endpoint that does not compete, because the pod was created without the label"
         return Cause(causes.INJECTION_MISSED, message, advice, commands.edit_template(facts, pod))

@@ -81,7 +81,7 @@ class Replacement(msgspec.Struct, frozen=True):
 class RefusalReport(msgspec.Struct, frozen=True):
     """The latest refusal of a Lease endpoint. ``code`` is a ``Code``, unless the endpoint is of a later release.
 
-    ``field`` and ``least_duration_s`` are those of the endpoint's ``Refusal``. Endpoints up to 0.11.0 report neither.
+    ``field`` and ``least_duration_s`` are those of the endpoint's ``Refusal``.
     """
 
     code: str
@@ -118,7 +118,7 @@ class SidecarReport(msgspec.Struct, frozen=True):
     """What a sidecar says about a lease. The attributes are those of its ``GET /v1/leases/NAME``.
 
     ``state`` is empty if the report was taken from a log that does not show it, and ``silent`` if the pod's host did
-    not answer. ``cause`` is None if the sidecar is of a release without codes.
+    not answer. ``cause`` is None if the answer lacks that key.
     """
 
     state: str = ""

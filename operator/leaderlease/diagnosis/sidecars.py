@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from leaderlease.conventions.endpoint import is_kubernetes_lease
 from leaderlease.conventions.sidecar import shortened_reason
-from leaderlease.diagnosis import causes, commands, earlier_sidecars
+from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import (
     EndpointReport,
@@ -72,11 +72,10 @@ def _line(text: str) -> str:
 def report_in_log(log: str, name: str) -> SidecarReport:
     """Return the state of the lease ``name`` that the end of a sidecar's log shows. The log may be text or JSON."""
     records = [replace(record, msg=_line(record.msg)) for record in map(_parse_line, log.splitlines())]
-    events = [one for one in records if one.event] or earlier_sidecars.events_in(records, name)
     report = SidecarReport(cause="")
     endpoint = EndpointReport()
     troubles: dict[str, tuple[str, str]] = {}
-    for record in (one for one in events if one.lease in ("", name)):
+    for record in (one for one in records if one.event and one.lease in ("", name)):
         detail = record.msg.removeprefix(f"{name}: ").split(": ", 1)[-1]
         endpoint = _endpoint_after(endpoint, record, detail)
         match record.event:
@@ -125,18 +124,9 @@ def _parse_line(line: str) -> LogRecord:
         return LogRecord()
 
 
-def obstacle_in(report: SidecarReport) -> tuple[str, str]:
-    """Return the code of a report, which may be empty, and the sidecar's own words for it."""
-    cause, words = earlier_sidecars.cause_in(report)
-    if (report.cause, cause) == (causes.CANNOT_CONNECT, causes.TOKEN_REFUSED):
-        return cause, words  # A node of an earlier release refuses a token without a code.
-    # A text that is worded as in earlier releases is quoted without its list of endpoints.
-    return (cause, words) if report.cause is None or report.cause == cause else (report.cause, report.reason)
-
-
 def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause | None:
     """Return what keeps a sidecar from competing, or None if its report shows no obstacle."""
-    reason, words = obstacle_in(report)
+    reason, words = report.cause or "", report.reason
     log = commands.sidecar_log(facts, pod.name)
     describe = commands.kubectl(facts, "describe", "pod", pod.name)
     edit = commands.edit_template(facts, pod)

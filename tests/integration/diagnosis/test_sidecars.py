@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from leaderlease import blocking
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.facts import SidecarReport
-from leaderlease.diagnosis.sidecars import FORMER, obstacle_in, parse_report, report_in_log
+from leaderlease.diagnosis.sidecars import FORMER, parse_report, report_in_log
 from leaderlease.errors import CauseCode
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
@@ -45,8 +45,7 @@ def expect(sidecar: Sidecar, reason: str, words: str = "") -> None:
     """
 
     def shows(report: SidecarReport | None) -> bool:
-        found, text = obstacle_in(report) if report is not None else (None, "")
-        return found == reason and words in text
+        return report is not None and report.cause == reason and words in report.reason
 
     def read() -> tuple[bytes, str] | None:
         body, log = sidecar.ask("GET", "/v1/leases/x").body, sidecar.output
@@ -56,7 +55,7 @@ def expect(sidecar: Sidecar, reason: str, words: str = "") -> None:
     assert json.loads(body)["cause"] == reason
     for text in MISLEADING:
         for report in (replace(parse_report(body), reason=text), report_in_log(reworded(log, text), NAME)):
-            assert obstacle_in(report)[0] == reason
+            assert report.cause == reason
             assert reason not in causes.OBSTACLES or reason_for(report) == reason
 
 
@@ -103,7 +102,7 @@ def test_sidecar_of_a_pod_without_the_label_has_its_own_code(sidecars: Sidecars)
 def test_log_of_a_failing_health_check_is_read_in_both_formats(sidecars: Sidecars, log_format: str) -> None:
     sidecar = sidecars.make("a", "x", "--health", "exec:false", "--health-failures", "1", "--log-format", log_format)
     sidecar.launch([*COMMAND, *sidecar.options], {})
-    until("the log shows it", lambda: obstacle_in(report_in_log(sidecar.output, NAME))[0] == "HealthCheckFailing")
+    until("the log shows it", lambda: report_in_log(sidecar.output, NAME).cause == "HealthCheckFailing")
     assert report_in_log(sidecar.output, NAME).reason == "false exited with 1"
     assert reason_for(report_in_log(reworded(sidecar.output, "other words"), NAME)) == "HealthCheckFailing"
 
@@ -182,6 +181,11 @@ def test_failed_connection_to_a_second_node_is_no_obstacle() -> None:
 def test_answer_of_another_server_is_not_a_report(body: bytes) -> None:
     assert parse_report(body) is None
     assert report_in_log(body.decode(errors="replace"), NAME) == SidecarReport(cause="")
+
+
+def test_report_without_a_code_has_no_cause_whatever_its_text_says() -> None:
+    report = parse_report(b'{"state": "waiting", "reason": "could not connect to a:1: unknown host"}')
+    assert reason_for(report) == "Unknown"
 
 
 def test_report_is_one_bounded_line() -> None:

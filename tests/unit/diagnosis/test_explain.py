@@ -17,8 +17,8 @@ from support.manual import ROOT
 
 VACANT = LeaseFacts(spec=Spec(3_000, source="kubernetes"))
 HELD = replace(VACANT, holder=Leader("web-0", "uid-web-0"), term=4)
-UNHEALTHY = SidecarReport("unhealthy", "status 500")
-UNDECLARED = SidecarReport("waiting", "shop/billing is not declared")
+UNHEALTHY = SidecarReport("unhealthy", "status 500", cause="HealthCheckFailing")
+UNDECLARED = SidecarReport("waiting", "shop/billing is not declared", cause="NotDeclared")
 NOTHING = frozenset()
 
 

@@ -21,7 +21,7 @@ from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.diagnosis.endpoints import SILENCE_MIN_MS
 from leaderlease.diagnosis.facts import SidecarReport
-from leaderlease.diagnosis.sidecars import REPORT_BYTES_MAX, obstacle_in, parse_report
+from leaderlease.diagnosis.sidecars import REPORT_BYTES_MAX, parse_report
 from leaderlease.parsing.hosts import bracketed
 
 FIRST_S: Final = 5.0
@@ -89,7 +89,7 @@ class SidecarSurvey:
 
 
 def _causes(reports: dict[str, SidecarReport]) -> dict[str, tuple[object, ...]]:
-    return {uid: (report.state, obstacle_in(report)[0], *_activity(report)) for uid, report in reports.items()}
+    return {uid: (report.state, report.cause, *_activity(report)) for uid, report in reports.items()}
 
 
 def _activity(report: SidecarReport) -> tuple[object, ...]:
