@@ -34,8 +34,6 @@ This page lists every public name of the Python package. The [SDK guide](sdk.md)
 The [promise to programs](upgrade.md#compatibility) covers all of this. **Everything else is internal**, and can \
 change in any release: every other module, such as `leaderlease.client`, and every name that begins with one underscore.
 
-A few details depend on the [protocol level](protocol.md#levels) of the nodes.
-
 This page shows the async API. [`leaderlease.blocking`](#blocking) has the same calls without `async` and `await`.
 """
 BLOCKING: Final = """\

@@ -225,8 +225,7 @@ paths:
           $ref: "#/components/responses/Forbidden"
           description: >-
             The lease is not declared with keys, is paused, or does not admit this pod. Or the port is read-only, or a
-            browser sent the request from another site. The nodes also refuse if they are too old, or have too many
-            keys.
+            browser sent the request from another site. The nodes also refuse if they have too many keys.
         "404": {$ref: "#/components/responses/Error", description: "`--locks` does not name that lease."}
         "423":
           description: Another caller held the key until the end of `wait`.

@@ -43,7 +43,7 @@ class Setting(NamedTuple, Generic[T]):
         summary: The flag's help text.
         annotated_as: The annotations, if they are not named after the flag.
         injected_default: What injection passes without an annotation. Leave it empty for a new setting, because a pod
-            may pin an older image, which exits on an unknown flag.
+            may pin the image of the previous release, which exits on an unknown flag.
         is_for_all_pods: Whether an installation may set a default for all its pods.
     """
 

@@ -85,16 +85,6 @@ def json_response(status: int, content: Any) -> Response:
     return Response(status, msgspec.json.encode(content) + b"\n")
 
 
-def error_response(
-    status: int, text: str, *, details: Mapping[str, object] | None = None, has_status_key: bool = True
-) -> Response:
-    """Return a JSON error response with the body ``{"error": text, "status": status}``.
-
-    Args:
-        details: Additional keys to include in the body.
-        has_status_key: If False, omit ``status``, for backward compatibility on routes that never included it.
-    """
-    content = {**(details or {}), "error": text}
-    if has_status_key:
-        content["status"] = status
-    return json_response(status, content)
+def error_response(status: int, text: str, *, details: Mapping[str, object] | None = None) -> Response:
+    """Return a JSON error response with the body ``{"error": text, "status": status}``, and the keys of ``details``."""
+    return json_response(status, {**(details or {}), "error": text, "status": status})

@@ -273,7 +273,7 @@ class StateDir:
         """
         if (record := self._records.get(lease)) is None:
             return
-        # Earlier versions ignore ``is_released``, so also end the validity.
+        # A released record has no validity left, so that nothing resumes it.
         marked = msgspec.structs.replace(
             record, until_boot_ms=0.0, until_raw_ms=0.0, is_released=True, work_s=min(work_s, FOREVER_MS / 1000)
         )

@@ -38,9 +38,7 @@ def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> st
     """Return the reason why ``--release-on-death`` cannot release a lease, or an empty string if it can."""
     if duration_s is None:
         return "it is a permanent lock"
-    if lock_delay_s is None:
-        return "nodes before 0.3.0 do not report the lock delay"
-    return "it has a lock delay" if lock_delay_s else ""
+    return "" if lock_delay_s == 0 else "it has a lock delay"
 
 
 def leave_will(watchdog: WatchdogProcess, client: Client, lease: Lease, hold_until_ms: float) -> None:

@@ -68,7 +68,7 @@ def test_l21_backup_shows_replaces_but_applying_it_opens_no_declaration(
     assert "REPLACES" in header
     assert ["kube-system/my.controller" in row for row in rows if row.startswith("sealed/")] == [False, True]
     items = [item for item in json.loads(ask("declarations", "-o", "json").out)["items"] if "sealed/" in item["name"]]
-    assert [item.get("replaces") for item in items] == [None, "kube-system/my.controller"]
+    assert [item["replaces"] for item in items] == ["", "kube-system/my.controller"]
     (tmp_path / "backup").write_text(json.dumps({"items": items}))
     declare(endpoints, "sealed/open", Spec(16_000))
     applied = ask("declarations", "--apply", tmp_path / "backup")

@@ -72,11 +72,11 @@ def test_bad_input_is_named_and_declares_nothing(ask: Cli, client: blocking.Clie
     assert client.declaration("bad/a").spec is None
 
 
-def test_backup_keeps_the_kind_and_adds_no_field_to_a_lease(ask: Cli, client: blocking.Client, tmp_path: Path) -> None:
+def test_backup_keeps_the_kind(ask: Cli, client: blocking.Client, tmp_path: Path) -> None:
     for name, kind in (("a", {"keys": True}), ("b", {"shards": 3}), ("c", {})):
         client.declare(f"saved/{name}", **kind)
     items = [one for one in json.loads(ask("declarations", "-o", "json").out)["items"] if "saved/" in one["name"]]
-    assert [one.keys() & {"keys", "shards"} for one in items] == [{"keys"}, {"shards"}, set()]
+    assert [(one["keys"], one["shards"]) for one in items] == [(True, 0), (False, 3), (False, 0)]
     file = tmp_path / "backup"
     file.write_text(json.dumps({"items": items}).replace("saved/", "restored/"))
     assert ask("declarations", "--apply", str(file)).code == 0
