@@ -1,7 +1,7 @@
 """LeaderLease's load generator: ``python -m peers.sdk KIND JSON`` does through the SDK what ``load/`` does in Go.
 
-Names that are used again are declared before, as in production. A node remembers for some seconds that a name is not
-declared, so a loop over such a name would save a round trip that an application has to make.
+Names are declared before, and a new name is a new key of a declared set, as in production. An undeclared name would add
+a read of its declaration, but only every few seconds.
 """
 
 import asyncio
@@ -80,7 +80,9 @@ async def again(work: Work, clients: Clients) -> Result:
 
 
 async def new(work: Work, clients: Clients) -> Result:
-    return await _latencies(work, clients, lambda place, turn: clients.name(PLACES * turn + place))
+    client = await clients.connect(0)
+    await client.declare(clients.name(0), duration=LONG_S, keys=True)
+    return await _latencies(work, clients, lambda place, turn: f"{clients.name(0)}/{PLACES * turn + place}")
 
 
 async def _latencies(work: Work, clients: Clients, name: Callable[[int, int], str]) -> Result:

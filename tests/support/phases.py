@@ -23,7 +23,6 @@ from leaderlease.node.engine.lease.state import (
     Confirming,
     Hints,
     Lease,
-    Preparing,
     Probing,
     Reacquiring,
     StepContext,
@@ -43,7 +42,6 @@ class Phase(Enum):
     WAITING = "has candidates, but no holder"
     HOLDING = "renews the lease for one of its sessions"
     # An attempt is in progress:
-    PREPARING = "runs phase 1 in advance, without a candidate"
     PROBING = "runs phase 1, and waits for a silent candidate to respond"
     ACQUIRING = "runs a ballot for a candidate"
     CONFIRMING = "renews a candidate's value once before granting it"
@@ -59,7 +57,6 @@ _SERVING_CANDIDATE: Final = {Phase.PROBING, Phase.ACQUIRING, Phase.CONFIRMING}
 EVENT_TRANSITIONS: Final[dict[Phase, dict[type[events.Event], set[Phase]]]] = {
     Phase.IDLE: {
         events.AcquireRequested: {Phase.WAITING},
-        events.PrepareAllowed: {Phase.PREPARING},
     },
     Phase.WAITING: {
         events.ReadFinished: _SERVING_CANDIDATE | {Phase.IDLE},
@@ -77,9 +74,6 @@ EVENT_TRANSITIONS: Final[dict[Phase, dict[type[events.Event], set[Phase]]]] = {
         events.TimersStopped: _NO_HOLDER,
         events.ValueChosen: _NO_HOLDER,
         events.ReadFinished: _SERVING_CANDIDATE,
-    },
-    Phase.PREPARING: {
-        events.BallotFinished: _NO_HOLDER,
     },
     Phase.PROBING: {
         events.BallotFinished: _NO_ATTEMPT | {Phase.ACQUIRING},
@@ -115,7 +109,6 @@ DUE_WORK_TRANSITIONS: Final[dict[Phase, set[Phase]]] = {
 """The phases that can follow after any event. Releases come first, then the holder, then the next candidate."""
 
 _PHASE_OF_ATTEMPT: Final = {
-    Preparing: Phase.PREPARING,
     Probing: Phase.PROBING,
     Acquiring: Phase.ACQUIRING,
     Confirming: Phase.CONFIRMING,

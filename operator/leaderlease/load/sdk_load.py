@@ -27,7 +27,7 @@ PREPARED: Final = 40
 The leases are released together, left idle for a moment, and then acquired one by one.
 """
 PREPARED_PAUSE_S: Final = 0.08
-"""The delay between batches. It must exceed the 25 ms after which a node before 0.10.0 runs Paxos phase 1."""
+"""The delay between batches, in which the releases reach all members."""
 TLS_READ_BYTES: Final = 16 << 10
 """The buffer of each TLS connection on asyncio's loop. It is resident, so the default takes 2.5 GiB for 10,000."""
 
@@ -46,7 +46,7 @@ async def acquire(endpoints: Sequence[str], prefix: str, count: int) -> dict[str
 
 
 async def prepared(endpoints: Sequence[str], prefix: str, count: int) -> dict[str, Any]:
-    """Measure acquire latency for leases that have been vacant for a moment. Every version needs only phase 2."""
+    """Measure acquire latency for leases that have been vacant for a moment. Their next ballots skip phase 1."""
     latencies: list[float] = []
     async with leaderlease.connect(endpoints) as client:
         for turn in range(1 + -(-count // PREPARED)):

@@ -191,7 +191,7 @@ def test_simulated_traces_cover_every_kind_of_step(
     assert any(value.is_permanent for value in values)
     assert any(value.holder is None for value in values), "nothing was vacated durably"
     wanted = {"chosen: transferred", "granted for ever", "evidence shown", "NEED_VALUE: a renewal of what is not there"}
-    wanted |= {"the next ballot proposed the next holder", "phase 1 ran while the declaration was read"}
+    wanted |= {"the next ballot proposed the next holder"}
     wanted |= {f"fault: {kind}" for kind in ("kill", "power", "split", "isolate", "one_way", "suspend_client")}
     assert not {event for event in wanted if not counts[event]}
 

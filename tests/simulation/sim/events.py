@@ -14,7 +14,6 @@ EVENTS = (
     "a standby ballot proposed the next holder",
     "the next ballot proposed the next holder",
     "an Accept was repeated below its next ballot",
-    "phase 1 ran while the declaration was read",
     "a node that missed the renewals was polled",
     "taken after its holder died",
     "taken after expiry, the old holder alive",

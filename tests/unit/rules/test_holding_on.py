@@ -385,10 +385,10 @@ def test_s4_holder_can_switch_to_a_node_that_still_considers_the_lease_vacant() 
     cluster.holds = of_kind(Prepare, Accept, Chosen, source="2", target="1")
     holding(cluster, member=2, who=BOB).cut()
     again = cluster[1].client("bob, again")
-    again.acquire(BOB, held_term=2)
+    again.acquire(BOB, held_term=1)
     cluster.run(1_000)
     assert not again.got(Denied)
-    assert [granted.term for granted in again.got(Granted)] == [2]
+    assert [granted.term for granted in again.got(Granted)] == [1]
 
 
 @pytest.mark.parametrize("duration_ms", [60_000, None])

@@ -2,7 +2,6 @@
 
 import pytest
 
-from leaderlease.node.engine.lease.events import PrepareAllowed
 from leaderlease.paxos.acceptor import Acceptor, Record
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.copies import Copy
@@ -14,7 +13,7 @@ from leaderlease.wire.session import Granted, Spec, Transition, WatchRequest
 from leaderlease.wire.session.members import MembersRequest
 from support import acceptors
 from support.core import ALICE, BOB, ballot_of
-from support.nodes import KEY, NAME, Cluster, declare, holding, nowhere, of_kind, renew_for
+from support.nodes import KEY, NAME, Cluster, declare, holding, nowhere, of_kind, prepared_in_advance, renew_for
 
 
 def _released(cluster: Cluster, who: Holder = ALICE, duration_ms: int | None = 60_000) -> None:
@@ -67,9 +66,7 @@ def test_k9_term_is_not_reused_after_compaction_even_if_phase_1_runs_in_advance(
     cluster = Cluster()
     _released(cluster)
     cluster.compact()
-    cluster[2].leases.take(KEY, PrepareAllowed())
-    cluster.run(10)
-    assert KEY in cluster[2].leases.prepare_queue.prepared
+    prepared_in_advance(cluster, 2)
     assert _terms_for_bob(cluster) == [2]
 
 

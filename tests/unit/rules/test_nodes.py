@@ -3,14 +3,24 @@
 import contextlib
 
 from leaderlease.errors import RemoteProtocolError
-from leaderlease.node.engine.lease.events import PrepareAllowed
 from leaderlease.node.engine.views.chosen import Watch
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Chosen, Prepare, Renew, Renewed, SyncRequest
 from leaderlease.wire.session import CancelRequest, Failed, GoAway, Granted, KeptAlive, Lost, Spec, Transition
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, answers, holding, lease_at, of_kind, refuse_renewals_at
+from support.nodes import (
+    KEY,
+    NAME,
+    Client,
+    Cluster,
+    answers,
+    ask_and_fall_silent,
+    holding,
+    lease_at,
+    of_kind,
+    refuse_renewals_at,
+)
 from support.traffic import Traffic
 
 
@@ -263,7 +273,7 @@ def test_r8_renewal_fails_when_majority_is_in_another_epoch() -> None:
 
 
 def test_holder_keeps_its_lease_when_a_lagging_node_starts_phase_1() -> None:
-    """Node 3 misses the renewals and runs phase 1 without a candidate.
+    """Node 3 misses the renewals and runs phase 1 while it probes a candidate.
 
     The other nodes reject its Prepare because they still consider the lease held.
     """
@@ -274,8 +284,9 @@ def test_holder_keeps_its_lease_when_a_lagging_node_starts_phase_1() -> None:
         cluster.run(300)
         alice.keepalive()
         cluster.run()
-    cluster[3].leases.take(KEY, PrepareAllowed())
+    ask_and_fall_silent(cluster, 3)
     cluster.run(50)
+    assert cluster[3].driver.stats.ballots_started
     assert lease_at(cluster, 3).prepared is None
     alice.keepalive()
     cluster.run()

@@ -15,7 +15,7 @@ from leaderlease.paxos.messages import Accept, Peek, Prepare, StepDown
 from leaderlease.paxos.proposer import Decision, Transfer, decide
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, declare, holding, lease_at, nowhere, of_kind
+from support.nodes import KEY, NAME, Client, Cluster, declare, holding, lease_at, nowhere, of_kind, prepared_in_advance
 from support.programs import Program, run
 
 LONG_MS = 60_000
@@ -284,10 +284,6 @@ def test_s20_released_term_is_not_continued_by_a_node_that_has_forgotten_the_rel
     cluster.restart(3)
     cluster.run(100)
     if not is_declared:
-        # The first ballot after a restart is refused.
-        for _ in range(2):
-            cluster[3].leases.prepare_undeclared(KEY)
-            cluster.run(100)
-        assert lease_at(cluster, 3).prepared is not None
+        prepared_in_advance(cluster, 3)
     assert _refusals(cluster, 3) == [f"{NAME}: {HAS_RELEASED}"]
     assert holding(cluster, who=BOB).got(wire.Granted)[0].term == 2

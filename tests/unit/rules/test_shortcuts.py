@@ -109,7 +109,7 @@ class Scene:
         self.run(40)
         return partial(self._release, campaign)
 
-    def prepared_after_expiry(self) -> Callable[[], object]:
+    def after_expiry(self) -> Callable[[], object]:
         self._held()
         self.paused = [self.alice]
         self.alice.link.cut()
@@ -180,7 +180,7 @@ SKIPS: dict[Callable[[Scene], Callable[[], object]], tuple[type, ...]] = {
     Scene.superseded_grant: (),
     Scene.next_ballot: (Prepare, Peek),
     Scene.standby: (Prepare, Peek),
-    Scene.prepared_after_expiry: (Prepare, Peek),
+    Scene.after_expiry: (),
     Scene.undeclared: (),
     Scene.only_on_disk: (),
     Scene.missed_value: (Prepare, Accept),

@@ -11,7 +11,7 @@ from leaderlease.errors import ConfigError
 from leaderlease.paxos import acceptor
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.ui.scenes.api import INPUTS_MAX, catalog, play
-from leaderlease.ui.scenes.inputs import Act, Crash, Drop, Input, PrepareAhead, Restart, Wait
+from leaderlease.ui.scenes.inputs import Act, Crash, Drop, Input, Restart, StandBy, Wait
 from leaderlease.ui.scenes.playback import Playback
 from leaderlease.ui.scenes.scripts import SCENES, Scene
 from leaderlease.ui.scenes.stage import CLIENTS, NODES
@@ -129,10 +129,10 @@ def test_holder_without_a_majority_believes_until_its_validity_ends() -> None:
     assert (alice.term, alice.until_ms) == (1, validity_ms(reader.frame.duration_ms))
 
 
-def test_prepared_ballots_grant_without_a_phase_1_after_the_request() -> None:
+def test_standby_grants_without_a_phase_1_after_the_request() -> None:
     labels = [row.label.split()[0] for row in Reader("one-round-trip").finish().messages]
     after_requests = [labels[place + 1] for place, label in enumerate(labels) if label == "acquire"]
-    assert after_requests == ["accept", "accept"]
+    assert after_requests == ["prepare", "accept"]
 
 
 def test_ending_of_the_last_scene_survives_two_more_restarts_at_any_step() -> None:
@@ -245,7 +245,7 @@ _INPUTS = st.one_of(
     st.builds(Act, st.sampled_from(CLIENTS), st.sampled_from(["ask", "ask", "renew", "release"]), _NODES),
     st.builds(Crash, st.tuples(_NODES)),
     st.builds(Restart, st.tuples(_NODES)),
-    st.builds(PrepareAhead, _NODES),
+    st.builds(StandBy, _NODES),
     st.builds(Wait, st.sampled_from([500, 1_000, 2_900])),
 )
 _MOVES = st.lists(st.tuples(_INPUTS | st.sets(st.integers(0, 6)), st.integers(0, 6)), min_size=5, max_size=25)

@@ -115,8 +115,8 @@ class Restart(Input, frozen=True):
             world.nodes[name].restart()
 
 
-class PrepareAhead(Input, frozen=True):
-    """A node does phase 1 before a client asks."""
+class StandBy(Input, frozen=True):
+    """A node does phase 1 for the next holder while the lease is held."""
 
     node: str
 
@@ -126,11 +126,13 @@ class PrepareAhead(Input, frozen=True):
 
     def obstacle(self, world: World) -> str:
         """Return why the node cannot."""
-        return "" if self.node in world.stage.up else f"node {self.node} is down"
+        if self.node not in world.stage.up:
+            return f"node {self.node} is down"
+        return "" if world.nodes[self.node].guarded_value() else f"node {self.node} knows of no holder"
 
     def apply(self, world: World) -> None:
         """Begin phase 1."""
-        world.nodes[self.node].prepare_ahead()
+        world.nodes[self.node].stand_by()
 
 
 class Wait(Input, frozen=True):

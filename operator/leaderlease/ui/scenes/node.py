@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-from leaderlease.paxos.lease import digest
+from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import Accept, Nack, Prepare, Release, Renew
 from leaderlease.paxos.proposer import Phase, Proposer
 from leaderlease.ui.scenes.jobs import Proposal, Renewal, send_answer
@@ -51,18 +51,19 @@ class Node:
         timer = " The timer starts again from the beginning." if register.is_live(self.stage.now_ms) else ""
         story.say_of(self.name, f"restarted, and found on disk: “{found}”.{timer}")
 
-    def prepare_ahead(self) -> None:
-        """Do phase 1 before anybody asks. While the lease is held, only the holder's identity passes the guards."""
+    def guarded_value(self) -> Value | None:
+        """Return the value for which this node's timer runs, if any."""
         register = self.voter.register
-        held = register.value if register.is_live(self.stage.now_ms) else None
-        if held is None:
-            self.stage.story.say_of(self.name, "saw no holder, and got ready before anybody asks.")
-        else:
-            self.stage.story.say_of(
-                self.name,
-                f"stood by for the next holder. It asks in {holder_text(held)}’s name, which guards let pass.",
-            )
-        self._ahead = Proposal(self.stage, self.proposer, held.nonce if held is not None else "", None)
+        return register.value if register.is_live(self.stage.now_ms) else None
+
+    def stand_by(self) -> None:
+        """Do phase 1 while the lease is held. Only the holder's identity passes the guards."""
+        held = self.guarded_value()
+        assert held is not None
+        self.stage.story.say_of(
+            self.name, f"stood by for the next holder. It asks in {holder_text(held)}’s name, which guards let pass."
+        )
+        self._ahead = Proposal(self.stage, self.proposer, held.nonce, None)
         self.jobs.append(self._ahead)
 
     def receive(self, source: str, message: Request | Prepare | Accept | Renew | Release | Vote) -> None:
@@ -152,7 +153,7 @@ class Node:
         register = self.voter.register
         ballot, value = ahead.attempt.seen()
         is_released = register.is_released and register.accepted == ballot
-        return not ahead.nonce or (is_released and value is not None and value.nonce == ahead.nonce)
+        return is_released and value is not None and value.nonce == ahead.nonce
 
     def _sweep(self) -> None:
         refused = [job.request for job in self.jobs if isinstance(job, Renewal) and job.needs_ballot]

@@ -6,7 +6,7 @@ import msgspec
 
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.paxos.messages import Accept, Accepted, Prepare, Promise
-from leaderlease.ui.scenes.inputs import Act, Crash, Cut, Input, PrepareAhead, Restart, Wait
+from leaderlease.ui.scenes.inputs import Act, Crash, Cut, Input, Restart, StandBy, Wait
 from leaderlease.ui.scenes.stage import NODES
 
 
@@ -170,17 +170,15 @@ SCENES: Final = (
         name="one-round-trip",
         section=9,
         title="One round trip",
-        setting="Node 3 does phase 1 before Alice asks. She renews. Then node 4 gets ready for Bob, who asks when she "
-        "has released. Count the round trips.",
+        setting="Alice acquires and renews. Then node 4 does phase 1 for Bob, who asks when she has released. "
+        "Count the round trips.",
         suggestion="Let Bob ask node 4 before Alice has released.",
         cues=(
-            PrepareAhead("3"),
-            QUIET,
             *_asks("Alice", "3"),
             Wait(1_000),
             Act("Alice", "renew"),
             QUIET,
-            PrepareAhead("4"),
+            StandBy("4"),
             QUIET,
             Act("Alice", "release"),
             QUIET,

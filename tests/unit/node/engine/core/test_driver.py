@@ -141,12 +141,13 @@ def test_client_message_from_peer_raises_protocol_error() -> None:
 
 
 def test_request_to_resume_an_invalid_term_is_denied_immediately() -> None:
-    """The node has a prepared ballot, which fails as soon as it tries to propose a value.
+    """The node has promises from a probe, and its ballot fails as soon as it tries to propose a value.
 
     The client therefore does not have to wait for a timeout (H18, R6).
     """
     cluster = Cluster()
-    client = prepared_in_advance(cluster)
+    prepared_in_advance(cluster)
+    client = cluster[1].client()
     client.acquire(BOB, held_term=7)
     cluster.run()
     assert [answer.name for answer in client.got(Denied)] == [NAME]

@@ -5,8 +5,7 @@ from typing import Any
 import pytest
 
 from leaderlease.node.engine.grants.leases import _free_in_ms
-from leaderlease.node.engine.lease import advance
-from leaderlease.node.engine.lease.events import PrepareAllowed, ReleaseQueued
+from leaderlease.node.engine.lease.events import ReleaseQueued
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.node.engine.lease.vacancy import CONSECUTIVE_GRANTS_MAX
@@ -17,7 +16,19 @@ from leaderlease.paxos.messages import Accept, Chosen, DigestReply, Guarded, Pee
 from leaderlease.paxos.proposer import Acquire, Attempt, Outcome
 from leaderlease.wire.session import CancelRequest, Failed, Granted, Lost, Spec
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, nowhere, of_kind, reacquire, wake
+from support.nodes import (
+    KEY,
+    NAME,
+    Cluster,
+    ask_and_fall_silent,
+    declare,
+    holding,
+    lease_at,
+    nowhere,
+    of_kind,
+    reacquire,
+    wake,
+)
 from support.traffic import Traffic
 
 
@@ -213,70 +224,24 @@ def test_busy_node_does_not_starve_candidates_on_other_nodes() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [CONSECUTIVE_GRANTS_MAX + 1]
 
 
-def test_only_one_node_prepares_a_ballot_for_an_expired_lease() -> None:
-    """Only the node that proposed the last ballot runs phase 1. Otherwise, the nodes would preempt each other."""
+def test_expired_lease_without_candidates_costs_no_ballot() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     before = _ballots(cluster)
     cluster.run(3_000)
-    assert _ballots(cluster) == before + 1
+    assert _ballots(cluster) == before
+    assert cluster[1].leases.states == {}
 
 
-def test_node_limits_the_number_of_ballots_that_it_prepares_in_advance(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Thousands of leases can become free at once. Client requests take priority, and prepared ballots use memory."""
-    for bound, value in (("PREPARING_MAX", 2), ("PREPARED_MAX", 3)):
-        monkeypatch.setattr(advance, bound, value)
-    cluster = Cluster()
-    node = cluster[1]
-    cluster.holds = of_kind(Prepare, target="2")
-    keys = [f"l/shop/lease-{number}" for number in range(9)]
-    cluster.loses = of_kind(Prepare, source="1")
-    for key in keys:
-        node.leases.prepare_queue.want(key)
-    cluster.run()
-    assert node.driver.stats.ballots_started == 2
-    assert len(node.leases.prepare_queue.queue) == 3
-    cluster.loses = nowhere
-    cluster.let_through()
-    cluster.run(3_000)
-    prepared = [key for key in keys if key in node.leases.states and node.leases.states[key].prepared]
-    assert len(prepared) == 3
-    node.client("bob").acquire(BOB, name=prepared[0][2:])
-    cluster.run(10)
-    node.leases.prepare_queue.want(keys[8])
-    cluster.run(10)
-    assert sum(lease.prepared is not None for lease in node.leases.states.values()) == 3
-
-
-@pytest.mark.parametrize("why", ["held", "waited for", "busy", "prepared", "guarded"])
-def test_node_prepares_no_ballot_in_advance_if_the_lease_is_in_use_or_already_has_one(why: str) -> None:
-    """Running phase 1 in advance must not disturb a holder or an acquisition in progress (R1)."""
-    cluster = Cluster()
-    node = cluster[1]
-    alice = holding(cluster, 2 if why == "guarded" else 1)
-    if why not in ("held", "guarded"):
-        alice.release(ALICE)
-        cluster.run(100 if why == "prepared" else 0)
-    if why == "waited for":
-        cluster.loses = of_kind(Prepare)
-        node.client("bob").acquire(BOB)
-    elif why == "busy":
-        node.leases.take(KEY, ReleaseQueued(PendingRelease(BOB.nonce, ReleaseKind.RELEASED)))
-    before = node.driver.stats.ballots_started
-    node.leases.take(KEY, PrepareAllowed())
-    assert node.driver.stats.ballots_started == before
-
-
-def test_ballot_prepared_in_advance_is_discarded_if_rejected() -> None:
+def test_ballot_of_a_probe_is_discarded_if_rejected() -> None:
     """A ballot can be resumed later only if a majority has promised it (R3)."""
     cluster = Cluster()
     for member in (2, 3):
         cluster[member].driver.on_message("3", Prepare(1, KEY, Ballot(50, "3", 1), ""))
     cluster.run()
-    cluster[1].leases.prepare_queue.want(KEY)
-    cluster.run(10)
+    ask_and_fall_silent(cluster)
+    cluster.run()
+    assert cluster[1].driver.stats.ballots_started == 1
     assert lease_at(cluster).prepared is None
 
 

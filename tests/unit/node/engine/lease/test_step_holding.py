@@ -7,11 +7,11 @@ from leaderlease.node.engine.lease.effects import (
     AbandonBallot,
     AnnounceChosen,
     AnswerRelease,
+    AwaitResponse,
     BeginTenure,
     EndTenure,
     FailRequest,
     HurryBallot,
-    SchedulePrepare,
     StartBallot,
     StopTimers,
     UpdateTenure,
@@ -20,7 +20,6 @@ from leaderlease.node.engine.lease.events import (
     BallotFinished,
     LeaseAbandoned,
     LeaseExpired,
-    PrepareAllowed,
     ReleaseQueued,
     ReleaseRequested,
     RenewalRejected,
@@ -37,7 +36,6 @@ from leaderlease.node.engine.lease.state import (
     Lease,
     Pause,
     PendingRelease,
-    Preparing,
     Probing,
     Reacquiring,
     ReleaseKind,
@@ -48,7 +46,6 @@ from leaderlease.node.engine.lease.state import (
 from leaderlease.node.engine.lease.step import BACKOFF_MAX_MS, RECHECK_MS
 from leaderlease.node.engine.lease.vacancy import (
     CONSECUTIVE_GRANTS_MAX,
-    PREPARE_AHEAD_MS,
     RANK_MS,
     SETTLE_MS,
     SUCCESSOR_GRACE_MS,
@@ -98,7 +95,7 @@ END_OF_TERM = StartBallot(ALICE.nonce, Vacate(ALICE.nonce, term=TERM))
 ENDING_TERM = Vacating(replace(PENDING, term=TERM))
 DONE = AnswerRelease(CALLER, TERM)
 BALLOTS = frozenset({BALLOT})
-BUSY = Preparing()
+BUSY = Acquiring(CAROL)
 """An attempt in progress, which prevents any other ballot from starting."""
 
 
@@ -195,7 +192,7 @@ REJECTED = tenure(reacquire_ms=NOW)
     ("before", "is_hurried"),
     [
         (lease(MOVED, BOB, attempt=Acquiring(BOB)), True),
-        (lease(MOVED, attempt=Preparing()), True),
+        (lease(MOVED, attempt=Probing(BOB)), True),
         (lease(BOB, tenure=REJECTED, attempt=Acquiring(BOB)), True),
         (lease(MOVED, attempt=Acquiring(MOVED)), False),
         (lease(ALICE, BOB, attempt=Acquiring(BOB)), False),
@@ -323,7 +320,7 @@ def test_release_that_a_client_repeats_without_a_majority_is_queued_once() -> No
 
 def test_queued_release_requests_run_in_order_unless_the_first_is_blocked() -> None:
     bobs = PendingRelease(BOB.nonce, ReleaseKind.REVOKED, at_most=BALLOT, due_ms=NOW, is_holder=False)
-    before = lease(pending_releases=(PENDING, bobs), attempt=BUSY)
+    before = lease(pending_releases=(PENDING, bobs), attempt=Reacquiring(TENURE))
     assert on(before, BallotFinished(Outcome.LIVE, NEWER, seen=BOBS)) == gives(
         StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), attempt=Vacating(PENDING), pending_releases=(bobs,)
     )
@@ -337,10 +334,9 @@ def test_queued_release_requests_run_in_order_unless_the_first_is_blocked() -> N
 
 def test_completed_release_removes_the_holder_only_if_the_nonce_matches() -> None:
     chosen, effects = BallotFinished(Outcome.CHOSEN, NEWER, VACANT), (AnnounceChosen(NEWER, VACANT, "released"), DONE)
-    free = {"attempt": None, "check_ms": NOW + PREPARE_AHEAD_MS}
     own, other = (lease(attempt=Vacating(PENDING), tenure=tenure(value)) for value in (HELD, BOBS))
-    assert on(own, chosen) == gives(EndTenure(TENURE, TEXT), *effects, tenure=None, **free)
-    assert on(other, chosen) == gives(*effects, **free)
+    assert on(own, chosen) == gives(EndTenure(TENURE, TEXT), *effects, tenure=None, attempt=None)
+    assert on(other, chosen) == gives(*effects, attempt=None)
 
 
 @pytest.mark.parametrize(
@@ -428,52 +424,28 @@ def test_node_yields_to_its_peers_after_granting_a_lease_too_many_times_in_a_row
 
 
 def test_node_waits_its_turn_before_starting_ballot_for_expired_lease() -> None:
-    assert on(lease(BOB), LeaseExpired(True)) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
+    assert on(lease(BOB), LeaseExpired()) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
 
 
 def test_r1_ballot_for_a_vacant_lease_does_not_use_the_nonce_of_the_last_holder() -> None:
     """With that nonce, it would pass the guards of the members at which the holder still renews."""
-    assert on(lease(), PrepareAllowed(), value=HELD) == gives(StartBallot("", None), attempt=Preparing())
+    probe = AwaitResponse(BOB.session, sends_probe=True)
+    assert on(lease(BOB), LOOK, value=HELD, is_silent=True) == gives(probe, StartBallot("", None), attempt=Probing(BOB))
 
 
-def test_only_the_node_of_the_last_holder_prepares_a_ballot_for_a_vacant_lease() -> None:
-    due_ms = NOW + PREPARE_AHEAD_MS
-    assert on(lease(), LeaseExpired(False)) == NOTHING
-    assert on(lease(), LeaseExpired(True)) == gives(check_ms=due_ms)
-    assert on(lease(pause=Pause.LEASE_HELD), TimersStopped(BALLOT, HELD, True)) == gives(check_ms=due_ms, pause=None)
-    assert on(lease(check_ms=due_ms), WakeTimerFired(due_ms - 1)) == NOTHING
-    assert on(lease(check_ms=due_ms), WakeTimerFired(due_ms)) == gives(SchedulePrepare(), check_ms=0)
-    assert on(lease(), PrepareAllowed(), is_connected=False) == NOTHING
-    assert on(lease(), PrepareAllowed()) == gives(StartBallot("", None), attempt=Preparing())
-    assert on(lease(attempt=Preparing()), BallotFinished(None, NEWER, prepared=promises_for(NEWER))) == gives(
-        attempt=None, prepared=promises_for(NEWER)
-    )
-    assert on(lease(attempt=Preparing()), BallotFinished(None, NEWER)) == gives(attempt=None)
-
-
-@pytest.mark.parametrize(
-    ("before", "remaining_ms"),
-    [
-        (lease(attempt=Vacating(PENDING)), 0),
-        (lease(tenure=TENURE), 0),
-        (lease(tenure=tenure(LOCKED)), None),
-        (reading(BOB), 0),
-        (lease(pending_releases=(replace(PENDING, due_ms=NOW + 1),)), 0),
-        (lease(prepared=promises_for(BALLOT)), 0),
-        (lease(), 1),
-    ],
-)
-def test_no_ballot_is_prepared_in_advance_for_lease_in_use(before: Lease, remaining_ms: int | None) -> None:
-    assert on(before, PrepareAllowed(), remaining_ms=remaining_ms) == NOTHING
-    assert on(replace(before, check_ms=NOW), LOOK, remaining_ms=remaining_ms) == gives(check_ms=0)
+def test_vacant_lease_without_candidates_starts_no_ballot_and_no_timer() -> None:
+    assert on(lease(), LeaseExpired()) == NOTHING
+    assert on(lease(pause=Pause.LEASE_HELD), TimersStopped(BALLOT, HELD, True)) == gives(pause=None)
+    assert on(lease(check_ms=NOW + 1), WakeTimerFired(NOW)) == NOTHING
+    assert on(lease(check_ms=NOW), WakeTimerFired(NOW)) == gives(check_ms=0)
 
 
 def test_lease_is_idle_only_without_holder_candidates_or_pending_work() -> None:
     assert lease().is_idle()
+    assert lease(prepared=promises_for(BALLOT)).is_idle()
     in_use = {
         "attempt": BUSY,
         "tenure": TENURE,
-        "prepared": promises_for(BALLOT),
         "pending_releases": (PENDING,),
         "wake_ms": NOW,
     }
