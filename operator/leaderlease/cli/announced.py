@@ -54,7 +54,7 @@ def with_endpoints(connection: Connection, endpoints: Iterable[str]) -> Connecti
 
 
 async def _announced(connection: Connection, endpoints: tuple[str, ...]) -> Sequence[MemberEndpoint]:
-    from leaderlease.client.sdk import follow_members
+    from leaderlease.client.requester import Requester
 
     members: list[Sequence[MemberEndpoint]] = [()]
     with contextlib.suppress(LeaderLeaseError, TimeoutError):
@@ -63,7 +63,7 @@ async def _announced(connection: Connection, endpoints: tuple[str, ...]) -> Sequ
             dataclasses.replace(connection, endpoints=endpoints).connected() as client,
         ):
             await client.status()  # The node announces the members before it answers.
-            follow_members(client, members.append)
+            Requester.of(client).follow_members(members.append)
     return members[-1]
 
 

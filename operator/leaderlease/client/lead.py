@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import Any, Final, Never, NoReturn
 
-from leaderlease.client.lease import Lease
+from leaderlease.client.lease import Grant, Lease
 from leaderlease.client.mixing import OfAsyncClient
 from leaderlease.client.origin import elsewhere
 from leaderlease.errors import ConfigError, LeaseLost
@@ -76,6 +76,7 @@ class _Block:
     ) -> None:
         self.worker = worker
         self._lease = lease
+        self._grant = Grant.of(lease)
         self._cancelling = cancelling
         self._caller = caller
         self._is_cancelled = False
@@ -89,7 +90,7 @@ class _Block:
         """
         lease = self._lease
         worker = self.worker
-        if elsewhere(lease._process):
+        if elsewhere(self._grant.process):
             return
         lease.on_change = None
         worker.remove_done_callback(self._worker_ended)
@@ -99,9 +100,9 @@ class _Block:
             # As in asyncio.timeout, only our own cancellation is converted into another exception.
             is_last = worker.uncancel() <= self._cancelling
             is_ours = is_last and kind is asyncio.CancelledError and worker is asyncio.current_task()
-        loss = lease._loss() if lease._is_lost else None
+        loss = self._grant.loss() if self._grant.is_lost else None
         is_asked = lease.step_down_requested.is_set()
-        await lease._leave(error, is_cancelled=is_cancelled)
+        await self._grant.leave(error, is_cancelled=is_cancelled)
         if is_ours or kind is None:
             if loss is not None:
                 raise loss from error

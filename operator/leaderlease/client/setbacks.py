@@ -8,7 +8,7 @@ from collections.abc import Hashable
 from typing import Final
 
 from leaderlease.backoff import grown, jittered
-from leaderlease.client.lease import Lease
+from leaderlease.client.lease import Grant, Lease
 from leaderlease.log_fields import Extra, about
 
 LOST_PAUSE_S: Final = 0.05
@@ -47,10 +47,11 @@ class Setbacks:
         """
         lasted_s = _now_s(lease) - self._began_s.pop(lease.name)
         spacing_s = self._spacing_s.pop(lease.name, 0.0)
-        if lease._is_lost:
-            self._log(lease, "lost", f"{lease._loss()} (the candidate tries again)")
+        grant = Grant.of(lease)
+        if grant.is_lost:
+            self._log(lease, "lost", f"{grant.loss()} (the candidate tries again)")
             return LOST_PAUSE_S
-        if error is None or lease._step_down_requested.is_set():
+        if error is None or grant.step_down_requested.is_set():
             fields = _about(lease)
             logger.info("%s: stepped down from term %d", lease.name, lease.term, extra=fields)
             return LOST_PAUSE_S
@@ -86,4 +87,4 @@ def _about(lease: Lease) -> Extra:
 
 
 def _now_s(lease: Lease) -> float:
-    return lease._clock().raw_ms / 1000
+    return Grant.of(lease).clock().raw_ms / 1000

@@ -7,7 +7,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from leaderlease.client.sdk import Client, leave_durations_to_caller
+from leaderlease.client.campaigner import Campaigner
+from leaderlease.client.sdk import Client
 from leaderlease.errors import CauseCode, ConnectionFailed, LeaseRefused, OutcomeUnknown, QuorumUnavailable
 from leaderlease.log_fields import LogEvent, about
 from leaderlease.net.tls_reload import ClientTls
@@ -78,7 +79,7 @@ class PodClient:
             priority=priority,
             since=since,
         )
-        leave_durations_to_caller(self.client)
+        Campaigner.of(self.client).leave_durations_to_caller()
 
     def start(self, tasks: Tasks) -> None:
         """Connect in the background. Tasks that are started after this call find the client open."""

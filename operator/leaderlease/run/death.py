@@ -21,7 +21,8 @@ from typing import Final
 import msgspec
 
 from leaderlease.client.lease import Lease
-from leaderlease.client.sdk import Client, follow_members, unfollow_members, use_members
+from leaderlease.client.requester import Requester
+from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
 from leaderlease.run.messages import boot_ms
 from leaderlease.run.status_file import StatusFile
@@ -54,12 +55,12 @@ def leave_will(watchdog: WatchdogProcess, client: Client, lease: Lease, hold_unt
         members = (msgspec.json.encode(member).decode() for member in known)
         watchdog.send("will", lease.name, lease.nonce, lease.duration, hold_until_ms, *members)
 
-    follow_members(client, send)
+    Requester.of(client).follow_members(send)
 
 
 def withdraw_will(watchdog: WatchdogProcess, client: Client) -> None:
     """Notify the watchdog that it no longer needs to release a lease if the wrapper dies."""
-    unfollow_members(client)
+    Requester.of(client).unfollow_members()
     watchdog.send("will")
 
 
@@ -81,7 +82,7 @@ class ReleaseOnDeath:
     def __call__(self, will: list[str]) -> None:
         """Release the lease. ``will`` contains the lease details that the wrapper sent through ``leave_will``."""
         name, nonce, duration_s, hold_until_ms, *members = will
-        use_members(self.client, [msgspec.json.decode(member, type=MemberEndpoint) for member in members])
+        Requester.of(self.client).use_members([msgspec.json.decode(member, type=MemberEndpoint) for member in members])
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.alarm(EXIT_LIMIT_S)
         try:

@@ -280,7 +280,8 @@ class Contents:
                 self.sum = body
                 self.ledger.sequence = body.sequence
 
-    def _read_rows(self, kind: str, rows: Sequence[Row]) -> None:
+    def read_rows(self, kind: str, rows: Sequence[Row]) -> None:
+        """Check and add some rows of one kind."""
         if kind == RECORD and (records := self.ledger.check_records(rows)) is not None:
             self.checked += len(rows)
             self._place_records(records)
@@ -322,7 +323,7 @@ def read_contents(connection: sqlite3.Connection, unloaded: Unloaded | None = No
             contents.problems.append(str(line))
     for kind, rows in groupby(connection.execute("SELECT kind, key, body, crc FROM entry"), itemgetter(0)):
         while some := list(islice(rows, RECORDS_AT_ONCE)):
-            contents._read_rows(kind, some)
+            contents.read_rows(kind, some)
     expected = contents.sum
     if contents.mine is None:
         contents.problems.append("the identity is missing")

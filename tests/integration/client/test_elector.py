@@ -105,7 +105,7 @@ def warnings(caplog, name):
 
 
 def lose(leader):
-    leader._candidate._client.let_expire(leader.lease)
+    leader._candidate._bridge._public.let_expire(leader.lease)
 
 
 def run_program(admin, name, text):
@@ -419,7 +419,6 @@ def run_with_two(admin, name, text):
     admin.declare(f"{name}-later", duration=LONG_LEASE)
     head = f"""
         import atexit, threading
-        from leaderlease.client import sdk
 
         later = leaderlease.Elector("{name}-later", endpoints={admin.endpoint!r})
 
@@ -438,15 +437,17 @@ def test_exit_releases_the_leases_of_all_electors_together(admin, name):
     program = """
         import asyncio
 
-        release, begun = sdk.Client.release, set()
+        from leaderlease.client.campaigner import Campaigner
 
-        async def release_together(client, lease, **options):
-            begun.add(lease.name)
+        release, begun = Campaigner.release, set()
+
+        async def release_together(campaigner, grant, *options):
+            begun.add(grant.lease.name)
             while len(begun) < 2:
                 await asyncio.sleep(0.01)
-            return await release(client, lease, **options)
+            return await release(campaigner, grant, *options)
 
-        sdk.Client.release = release_together
+        Campaigner.release = release_together
         for one in (leader, later):
             one.start()
             one.only(int)()
@@ -644,7 +645,7 @@ def test_lease_that_is_declared_permanent_is_released_and_not_taken_again(start,
     leader = start()
     with pytest.raises(ConfigError, match=f"{name} is a permanent lock"):
         term_of(leader)
-    client, reads = leader._candidate._client._inner, []
+    client, reads = leader._candidate._bridge.inner, []
     read = client.declaration
     monkeypatch.setattr(client, "declaration", lambda name: reads.append(name) or read(name))
     until("it has looked again", lambda: len(reads) >= 2)

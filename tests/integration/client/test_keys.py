@@ -222,7 +222,11 @@ def test_client_forgets_the_keys_that_it_has_used() -> None:
         gc.collect()
         assert not [one for one in gc.get_objects() if type(one) is Campaign and one.name.startswith("shop/used/")]
         assert not any(
-            (client._queued, client._core.exchange._requests, client._core.campaigns.at_node.tenures._changes)
+            (
+                client._campaigner._queued,
+                client._core.exchange._requests,
+                client._core.campaigns.at_node.tenures._changes,
+            )
         )
 
     simulate(scenario)

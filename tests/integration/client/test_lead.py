@@ -59,7 +59,7 @@ async def test_h35_lease_granted_to_cancelled_caller_is_released(quorum: FakeQuo
         with pytest.raises(asyncio.CancelledError):
             await asking
         await quorum.received(wire.ReleaseRequest)
-        assert client._leases == {}
+        assert client._campaigner.leases == {}
         assert quorum.lease(NAME).holder is None
 
 

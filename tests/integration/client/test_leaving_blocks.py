@@ -109,7 +109,7 @@ class Block:
     async def async_once_per(self) -> None:
         @leaderlease.once_per("1h", self.name, endpoints=self.endpoint)
         async def job() -> None:
-            self.check(leaderlease.current_run()._lease)
+            self.check(leaderlease.current_run()._checks.lease)
             if self.way.outside:
                 with contextlib.suppress(asyncio.CancelledError):
                     await asyncio.Event().wait()
@@ -133,7 +133,7 @@ class Block:
 
     def blocking_once_per(self) -> None:
         leaderlease.once_per("1h", self.name, endpoints=self.endpoint)(
-            lambda: self.body(leaderlease.current_run()._lease)
+            lambda: self.body(leaderlease.current_run()._checks.lease)
         )()
 
     def blocking_elector(self) -> None:

@@ -135,7 +135,9 @@ async def test_p19_candidates_with_one_identity_share_the_shards(team: Team) -> 
     for who in "abc":
         await team.join(who, "alice")
         await asyncio.sleep(2.1)
-    assert [sum(lease._client is team.clients[who] for lease in team.owners.values()) for who in "abc"] == [4] * 3
+    assert [len(set(team.clients[who]._campaigner.leases.values()) & set(team.owners.values())) for who in "abc"] == [
+        4
+    ] * 3
 
 
 async def test_p19_candidate_that_only_renews_as_usual_gets_its_share(team: Team) -> None:
@@ -302,7 +304,7 @@ async def test_p16_end_of_one_term_disturbs_no_other_shard(team: Team) -> None:
 async def test_p13_candidate_that_lost_its_seat_keeps_its_shards_and_is_not_counted_twice(team: Team) -> None:
     await team.start("a")
     client = team.clients["a"]
-    client.let_expire(next(lease for lease in client._leases.values() if "seat" in lease.name))
+    client.let_expire(next(lease for lease in client._campaigner.leases.values() if "seat" in lease.name))
     await asyncio.sleep(8)
     assert (await team.held(), team.starts) == (["a"] * 5, 4)
 

@@ -171,7 +171,7 @@ def test_s5_supplied_nonce_is_not_released_if_its_caller_is_interrupted_after_th
     async def scenario(cluster: Machines) -> tuple[bool, bool]:
         alice, heir = await _client(cluster, "alice", "23"), await _client(cluster, "heir", "13")
         held, ticket = await alice.acquire(NAME, "alice", duration=duration), Ticket()
-        await ticket.redeem(heir.acquire(NAME, "alice", nonce=held.nonce), heir._discard_grant)
+        await ticket.redeem(heir.acquire(NAME, "alice", nonce=held.nonce), heir._campaigner.discard_grant)
         ticket.void()
         await asyncio.sleep(5)
         return held.remaining() > 0, bool(await heir.try_acquire(NAME, "bob"))

@@ -9,7 +9,7 @@ import pytest
 from leaderlease.client.core.allowance import Decision
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import Instant
-from leaderlease.client.lease import Denied, Lease, Verification
+from leaderlease.client.lease import Denied, Grant, Lease, Verification
 from leaderlease.errors import LeaseLost
 from leaderlease.paxos.lease import Holder, validity_ms
 from support.refusals import names, raises
@@ -27,10 +27,11 @@ class Held:
         self.campaign = Campaign(NAME, Holder("alice", "", "a" * 32), duration_ms, True, 500)
         self.campaign.believe(1, Instant(0, 0))
         self.campaign.term, self.campaign.phase = 7, Phase.HELD
-        self.lease = Lease(self.campaign, self, lambda: Instant(self.now_ms, self.now_ms))
+        self.grant = Grant(self.campaign, self, lambda: Instant(self.now_ms, self.now_ms))
+        self.lease = self.grant.lease
 
-    async def release(self, lease: Lease, *, successor: str = "", timeout: float | None = None) -> bool:
-        self.releases.append((lease, successor))
+    async def release(self, grant: Grant, successor: str, timeout: float | None) -> bool:
+        self.releases.append((grant.lease, successor))
         return True
 
     async def work(self) -> None:
@@ -111,14 +112,14 @@ def test_denial_and_failed_verification_are_falsy() -> None:
 def test_h23_check_fails_if_another_thread_leaves_the_block_during_the_call() -> None:
     """The block has not seen the end of this work, so it releases the lease at once."""
     held = Held()
-    clock = held.lease._clock
+    clock = held.grant.clock
 
     def leave_meanwhile() -> Instant:
-        held.lease._clock = clock
-        assert held.lease._decide() is Decision.RELEASE
+        held.grant.clock = clock
+        assert held.grant.decide() is Decision.RELEASE
         return clock()
 
-    held.lease._clock = leave_meanwhile
+    held.grant.clock = leave_meanwhile
     with raises(LeaseLost, NAME):
         held.lease.check(1)
 
@@ -127,4 +128,4 @@ def test_check_remembers_only_the_latest_end_of_work() -> None:
     lease = Held().lease
     for need in (1, 2, 0.5, math.nan, -1, 0.25):
         lease.check(need)
-    assert lease._work_left_s() == 2
+    assert Grant.of(lease).work_left_s() == 2

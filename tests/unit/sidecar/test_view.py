@@ -15,8 +15,7 @@ import pytest
 from leaderlease.background.worker import Worker
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import Instant
-from leaderlease.client.lease import Lease
-from leaderlease.client.sdk import Client
+from leaderlease.client.lease import Grant, Keeper
 from leaderlease.conventions.sidecar import REASON_CHARS_MAX
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.pod.client import Trouble
@@ -50,7 +49,7 @@ class Told:
         campaign = Campaign(NAME, Holder(ME, "", "a" * 32), duration_ms, True, 500)
         campaign.believe(1, self.clock())
         campaign.term, campaign.phase = term, Phase.HELD
-        self.view.lease = Lease(campaign, cast(Client, None), self.clock)
+        self.view.lease = Grant(campaign, cast(Keeper, None), self.clock).lease
         self.view.observe(ME, term)
 
 

@@ -7,10 +7,12 @@ import threading
 from collections.abc import Callable
 
 from leaderlease.background.greenlets import start_thread
-from leaderlease.client import callbacks, sdk
+from leaderlease.client import callbacks
+from leaderlease.client.blocking.bridge import Bridge
 from leaderlease.client.blocking.call import SIGNAL_CHECK_S, Call
-from leaderlease.client.blocking.lease import BlockingLeaseClient, Lease
+from leaderlease.client.blocking.lease import Lease, Mirror
 from leaderlease.client.interruption import Interruption
+from leaderlease.client.lease import Grant
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.log_fields import about
 
@@ -20,11 +22,11 @@ logger = logging.getLogger("leaderlease.lease")
 class ShardThreads:
     """One call of the blocking client's ``shards``."""
 
-    def __init__(self, client: BlockingLeaseClient, inner: sdk.Client, work: Callable[[int, Lease], object]) -> None:
-        self._client = client
-        self._inner = inner
+    def __init__(self, bridge: Bridge, work: Callable[[int, Lease], object]) -> None:
+        self._bridge = bridge
+        self._inner = bridge.inner
         self._work = work
-        self._leases: dict[int, AsyncLease] = {}
+        self._grants: dict[int, Grant] = {}
         self._interruption: Interruption | None = None
         self._threads: dict[int, threading.Thread] = {}
         self._error: BaseException | None = None
@@ -37,8 +39,8 @@ class ShardThreads:
         except BaseException as error:
             try:
                 self._interruption = Interruption.by(error, of_shards=True)
-                for lease in self._leases.copy().values():
-                    lease._allowance.interrupt(self._interruption)
+                for grant in self._grants.copy().values():
+                    grant.allowance.interrupt(self._interruption)
                 call.cancel()
                 call.wait()
             finally:
@@ -66,17 +68,17 @@ class ShardThreads:
     async def _work_in_thread(self, shard: int, inner: AsyncLease) -> None:
         loop = asyncio.get_running_loop()
         outcome: asyncio.Future[BaseException | None] = loop.create_future()
-        lease = Lease(inner, self._client)
+        mirror = Mirror(inner, self._bridge)
         # Set the events instead of cancelling this task, which must last as long as the thread.
-        inner.on_change = lease._copy_events
-        self._leases[shard] = inner
+        inner.on_change = mirror.copy_events
+        self._grants[shard] = mirror.grant
         if self._interruption:  # The caller's thread may not have seen this shard.
-            inner._allowance.interrupt(self._interruption)
+            mirror.grant.allowance.interrupt(self._interruption)
 
         def work() -> None:
             failure = None
             try:
-                callbacks.finished("work", self._work(shard, lease))
+                callbacks.finished("work", self._work(shard, mirror.lease))
             except BaseException as error:  # noqa: BLE001  (it is raised in the caller's thread)
                 failure = error
             with contextlib.suppress(RuntimeError):  # the loop is closed

@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
-from leaderlease.client.lease import Denied, Lease
+from leaderlease.client.lease import Denied, Grant, Lease
 from leaderlease.client.origin import elsewhere
 
 
@@ -21,12 +21,12 @@ class Ticket:
         self._process = os.getpid()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._task: asyncio.Task[Any] | None = None
-        self._release: Callable[[Lease], None] | None = None
-        self._lease: Lease | None = None
+        self._release: Callable[[Grant], None] | None = None
+        self._grant: Grant | None = None
         self._is_void = False
 
     async def redeem(
-        self, asked: Coroutine[Any, Any, Lease | Denied], release: Callable[[Lease], None]
+        self, asked: Coroutine[Any, Any, Lease | Denied], release: Callable[[Grant], None]
     ) -> Lease | Denied:
         """Await the lease request ``asked``, or raise ``CancelledError`` if ``void`` was already called.
 
@@ -40,7 +40,7 @@ class Ticket:
             raise asyncio.CancelledError
         answer = await asked
         if isinstance(answer, Lease):
-            self._lease = answer
+            self._grant = Grant.of(answer)
         self._task = None
         return answer
 
@@ -54,5 +54,5 @@ class Ticket:
     def _cancel_or_release(self) -> None:
         if self._task is not None:
             self._task.cancel()
-        elif self._lease is not None and self._release is not None:
-            self._release(self._lease)
+        elif self._grant is not None and self._release is not None:
+            self._release(self._grant)

@@ -10,6 +10,7 @@ import pytest
 
 import leaderlease
 from leaderlease.background import relay
+from leaderlease.client.blocking import bridge
 from leaderlease.client.blocking import client as blocking
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.quorum import Quorum
@@ -114,7 +115,7 @@ async def test_keyboard_interrupt_cancels_pending_acquire(
     def program() -> str:
         with blocking.connect(node.endpoint) as client:
             with monkeypatch.context() as patch:
-                patch.setattr(blocking, "Call", Interrupted)
+                patch.setattr(bridge, "Call", Interrupted)
                 try:
                     call(client)
                 except KeyboardInterrupt:
@@ -153,7 +154,7 @@ async def test_call_raises_a_connection_error_if_the_client_is_closed_concurrent
 
     def call() -> None:
         with pytest.raises(leaderlease.ConnectionFailed, match="the client was closed"):
-            client._call(late())
+            client._bridge.call(late())
 
     def close() -> None:
         began.wait()

@@ -78,7 +78,7 @@ async def meet():
     assert (asyncio.get_running_loop(), asyncio.current_task()) == (loop, task)
 
 with blocking.connect(endpoint, wait=30) as first, blocking.connect(endpoint, wait=30) as second:
-    for thread in [eventlet.spawn(client._call, meet()) for client in (first, second)]:
+    for thread in [eventlet.spawn(client._bridge.call, meet()) for client in (first, second)]:
         thread.wait()
 """,
     "loop of the application stays": """
@@ -91,7 +91,8 @@ assert asyncio.get_event_loop() is own
 with blocking.connect(endpoint, wait=30) as client:
     lease = client.acquire(name, "alice", duration="1h")
     parent = os.getpid()
-    client._loop.call_soon_threadsafe(lambda: os.getpid() == parent or print("the parent's loop runs in the child"))
+    loop = client._bridge.loop
+    loop.call_soon_threadsafe(lambda: os.getpid() == parent or print("the parent's loop runs in the child"))
     if (child := os.fork()) == 0:
         with blocking.connect(endpoint, wait=30) as own:
             assert own.verify(name, lease.term) and lease.lost.is_set()

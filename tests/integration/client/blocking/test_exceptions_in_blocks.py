@@ -185,7 +185,7 @@ async def test_interrupted_wait_treats_a_lease_with_a_supplied_nonce_like_any_ot
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt), lease:
-        patch.setattr(holder.client, "_call", interrupted)
+        patch.setattr(holder.client._bridge, "call", interrupted)
     if duration == "never":
         clock.now_s += 1
         await until_async(lambda: quorum.lease(NAME).holder is None)

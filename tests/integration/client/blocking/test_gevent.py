@@ -70,7 +70,7 @@ with blocking.connect(by_name, token=lambda: note("token"), wait=30) as client:
     client.declare(f"{name}-d", shards=1, duration="1h")
     client.shards(f"{name}-d", "alice", work)
     expect("work")
-assert not client._thread._thread.is_alive()
+assert not client._bridge.thread._thread.is_alive()
 """
 BUSY = """
 def compute(lease):
@@ -183,8 +183,8 @@ gevent.spawn(blocking.connect(endpoint, wait=30).__enter__().close)
 }
 UNNOTICED_END = """
 client = blocking.connect(endpoint, wait=30).__enter__()
-client._call(client._inner.close())
-client._loop.call_soon_threadsafe(client._loop.stop)
+client._bridge.call(client._inner.close())
+client._bridge.loop.call_soon_threadsafe(client._bridge.loop.stop)
 while len(os.listdir("/proc/self/task")) > 1:
     monkey.get_original("time", "sleep")(0.001)  # The hub must not run before the fork.
 if (child := os.fork()) == 0:
