@@ -5,32 +5,21 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from compat.shell import Shell
 from leaderlease.local.quorum import LocalNode
 from support.processes import Node, Place, Quorum
-from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, V0_10_0, V0_11_0, V0_12_0, V0_13_0, Code, Release
+from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Code, Release
 
 CLUSTER = "638d2a80-0000-4000-8000-000000000001"
 """The cluster UUID on the disks recorded for release 0.1.1 and later."""
 CLIENTS = Path(__file__).with_name("clients")
-PROGRAMS = {
-    V0_1_0: CLIENTS / "since_0_1_0.py",
-    V0_1_1: CLIENTS / "since_0_1_1.py",
-    V0_10_0: CLIENTS / "since_0_10_0.py",
-    V0_11_0: CLIENTS / "since_0_11_0.py",
-    V0_12_0: CLIENTS / "since_0_12_0.py",
-    V0_13_0: CLIENTS / "since_0_13_0.py",
-}
-"""Maps each release to a client program that requires at least that version of both the SDK and the node."""
-IN_CI = (V0_1_0, V0_1_1, RELEASES[-1])
-"""The releases whose nodes CI runs: those that differ most from this version, and the one that most users upgrade."""
-
-
-def cases(releases: Sequence[Release]) -> list[object]:
-    """Return a test case for each release. Those that are not ``IN_CI`` are marked as slow."""
-    return [pytest.param(release, marks=() if release in IN_CI else pytest.mark.slow) for release in releases]
+PROGRAMS = [
+    CLIENTS / f"{name}.py"
+    for name in ("async_leases", "blocking_leases", "resumed_lease", "keys_and_shards", "elector", "once_per")
+]
+"""Programs that run with the SDK and the nodes of the latest release, and with those of this version."""
+LATEST = RELEASES[-1]
+"""The release with which this version forms a quorum."""
 
 
 def mixed_quorum(
@@ -69,11 +58,6 @@ def restart_as(quorum: Quorum, node: Node, code: Code = CURRENT) -> None:
     node.code = code
     quorum.launch(node)
     quorum.wait_ready()
-
-
-def programs_for(release: Release) -> list[Path]:
-    """Return the client programs that are compatible with the given released version."""
-    return [program for since, program in PROGRAMS.items() if RELEASES.index(since) <= RELEASES.index(release)]
 
 
 def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode | Node) -> dict[str, Any]:

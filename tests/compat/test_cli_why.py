@@ -6,6 +6,7 @@ import click
 import pytest
 import trustme
 
+from compat.mixed import LATEST
 from compat.promises import PROMISES, changed
 from compat.shell import Shell
 from leaderlease import blocking
@@ -17,7 +18,7 @@ from leaderlease.local.quorum import LocalQuorum
 from support.causes import reason_for
 from support.certificates import issue_files, write
 from support.program import free_ports
-from support.releases import V0_10_0, unpack
+from support.releases import unpack
 from support.sidecars import Sidecar
 from support.tables import first_in_ci
 from support.waiting import until
@@ -61,13 +62,12 @@ def test_json_output_without_a_node_is_backward_compatible(shell: Shell) -> None
 
 
 def until_diagnosed(sidecar: Sidecar, reason: str) -> None:
-    assert "cause" not in sidecar.document()
     until(f"the API shows {reason}", lambda: reason_for(parse_report(sidecar.ask("GET", "/").body)) == reason)
     until(f"the log shows {reason}", lambda: reason_for(report_in_log(sidecar.output, "test/x")) == reason)
 
 
 @pytest.mark.parametrize("reason", first_in_ci(["CannotConnect", "HealthCheckFailing", "UntrustedCA", "TokenRefused"]))
-def test_sidecar_without_codes_is_diagnosed_by_its_texts(reason: str, tmp_path: Path) -> None:
+def test_sidecar_of_the_latest_release_is_diagnosed(reason: str, tmp_path: Path) -> None:
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
     other = write(tmp_path / "other.crt", trustme.CA().cert_pem.bytes())
     flags = {
@@ -80,5 +80,5 @@ def test_sidecar_without_codes_is_diagnosed_by_its_texts(reason: str, tmp_path: 
         LocalQuorum(tmp_path / "nodes", 1, options=options) as quorum,
         Shell(tmp_path, quorum.endpoints) as shell,
     ):
-        sidecar = shell.sidecar("a", "--lease", "test/x", "--stale-after", "1s", *flags, code=unpack(V0_10_0))
+        sidecar = shell.sidecar("a", "--lease", "test/x", "--stale-after", "1s", *flags, code=unpack(LATEST))
         until_diagnosed(sidecar, reason)

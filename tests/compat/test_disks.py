@@ -8,14 +8,14 @@ import pytest
 
 from compat.disks import MOMENTS, PORTS, membership, reserved, stored, terms_of, unpack_disks
 from compat.jobs import DAY_S, PERIOD_S, call_jobs, records
-from compat.mixed import IN_CI, mixed_quorum
+from compat.mixed import LATEST, mixed_quorum
 from compat.promises import PROMISES
 from compat.sdk import fields
 from compat.shell import Shell
 from leaderlease import LeaseRefused, blocking
 from leaderlease.wire.session.periods import STARTS_MAX
 from support.processes import Quorum
-from support.releases import RELEASES, V0_13_0, Release
+from support.releases import RELEASES, V0_1_1, V0_13_0, Release
 from support.waiting import PATIENCE_S
 
 
@@ -28,7 +28,7 @@ def snapshots(releases: Sequence[Release]) -> list[Any]:
         pytest.param(
             (release, moment),
             id=f"{release}-{moment}",
-            marks=() if release in IN_CI or moment == "era" else pytest.mark.slow,
+            marks=() if release in (V0_1_1, LATEST) or moment == "era" else pytest.mark.slow,
         )
         for release in reversed(releases)
         for moment in MOMENTS

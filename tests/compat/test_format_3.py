@@ -11,14 +11,13 @@ from pathlib import Path
 import pytest
 
 from compat.disks import stored, terms_of, unpack_disks
-from compat.mixed import mixed_quorum, restart_as
+from compat.mixed import LATEST, mixed_quorum, restart_as
 from compat.shell import Shell
 from leaderlease import blocking
 from leaderlease.errors import WrongDirectory
 from leaderlease.storage.inspect import inspect
 from support.disks import Owner
-from support.processes import wait_connected
-from support.releases import CURRENT, V0_1_0, V0_1_1, V0_10_0, Release, extract, unpack
+from support.releases import CURRENT, V0_1_0, V0_1_1, Release, extract, unpack
 from support.waiting import PATIENCE_S
 
 SAMPLES = Path(__file__).with_name("samples") / "format-3.tar.xz"
@@ -55,9 +54,8 @@ def test_opening_a_disk_in_an_older_format_does_not_change_its_format(tmp_path: 
 @pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.slow), V0_1_1], ids=str)
 def test_older_version_can_open_the_disk_only_after_a_clean_shutdown(tmp_path: Path, release: Release) -> None:
     code = unpack(release)
-    with mixed_quorum(tmp_path, settings_of=release) as quorum:
-        node = quorum.nodes[2]
-        wait_connected(quorum.nodes)
+    with mixed_quorum(tmp_path, [CURRENT], settings_of=release) as quorum:
+        [node] = quorum.nodes
         with blocking.connect(node.endpoint) as client, client.acquire("shop/a", "alice", timeout=PATIENCE_S) as lease:
             term = lease.term
         node.kill()
@@ -73,13 +71,15 @@ def test_older_version_can_open_the_disk_only_after_a_clean_shutdown(tmp_path: P
         quorum.launch(node)
         quorum.wait_ready()
         restart_as(quorum, node, code)
-        with blocking.connect(node.endpoint) as client, client.acquire("shop/a", "bob", timeout=PATIENCE_S) as lease:
-            assert lease.term > term
+        shell = Shell(tmp_path, quorum.endpoints)
+        ran = shell.run("run", "--lease", "shop/a", "--", "printenv", "LEASE_TERM", code=code)
+        assert ran.code == 0, ran.err
+        assert int(ran.out) > term
 
 
-def test_release_with_format_3_opens_the_disk_of_a_killed_node(tmp_path: Path) -> None:
+def test_latest_release_opens_the_disk_of_a_killed_node(tmp_path: Path) -> None:
     with mixed_quorum(tmp_path, [CURRENT]) as quorum, blocking.connect(quorum.endpoints) as client:
         term = client.acquire("shop/a", "alice", duration="never").term
         quorum.nodes[0].kill()
-    with mixed_quorum(tmp_path, [unpack(V0_10_0)]) as quorum, blocking.connect(quorum.endpoints) as client:
+    with mixed_quorum(tmp_path, [unpack(LATEST)]) as quorum, blocking.connect(quorum.endpoints) as client:
         assert client.verify("shop/a", term)

@@ -1,22 +1,18 @@
-"""Bootstrapping a cluster and recovering it from disk loss with a mix of older and current node versions."""
+"""Bootstrapping a cluster and recovering it from disk loss with nodes of the latest release and of this version."""
 
 from pathlib import Path
 
 import pytest
 
-from compat.mixed import mixed_quorum, stop_cleanly
+from compat.mixed import LATEST, mixed_quorum, stop_cleanly
 from leaderlease.client.blocking.client import connect
 from leaderlease.storage.inspect import inspect
-from support.releases import CURRENT, V0_1_1, unpack
+from support.releases import CURRENT, unpack
 
 
 @pytest.mark.parametrize("earlier", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["survivor", "blank"])
 def test_mixed_version_nodes_agree_on_membership_during_disk_loss_recovery(tmp_path: Path, earlier: int) -> None:
-    """The node that runs the older release must wait until the nodes that run the current version are ready.
-
-    Otherwise it would treat a peer that still has its data as empty, and bootstrap with that peer's old identity.
-    """
-    versions = [unpack(V0_1_1) if number == earlier else CURRENT for number in range(3)]
+    versions = [unpack(LATEST) if number == earlier else CURRENT for number in range(3)]
     with mixed_quorum(tmp_path, versions, options=("--auto-declare",)) as quorum:
         for node in quorum.nodes:
             stop_cleanly(node)

@@ -10,6 +10,7 @@ import pytest
 import trustme
 
 from compat import metrics
+from compat.mixed import mixed_quorum, restart_as
 from compat.promises import PROMISES, changed
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.answers import status_response
@@ -20,6 +21,7 @@ from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, lease_path
 from support.program import free_ports
 from support.releases import RELEASES, V0_10_0, Release, unpack
 from support.sidecars import ask
+from support.tables import first_in_ci
 
 DURATION_S = 600
 LEASE = lease_path("shop/lock")
@@ -127,16 +129,19 @@ def test_write_gate_refuses_and_reports_a_write_as_in_earlier_releases(quorum: L
         PROMISES.check("metrics", "endpoint with a gate", of_gate, metrics.lost)
 
 
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index(V0_10_0) :], ids=str)
-def test_endpoint_continues_the_term_that_an_older_endpoint_has_saved(
-    release: Release, quorum: LocalQuorum, tmp_path: Path
-) -> None:
-    with contextlib.closing(LeaseEndpoints(tmp_path, quorum.endpoints)) as endpoints:
-        endpoint = endpoints.make("pod-0", f"endpoint/{release.commit}")
-        endpoint.variables = {"PYTHONPATH": str(unpack(release).package.parent)}
+@pytest.mark.parametrize("release", first_in_ci(RELEASES[RELEASES.index(V0_10_0) :][::-1]), ids=str)
+def test_endpoint_continues_the_term_that_an_older_endpoint_has_saved(release: Release, tmp_path: Path) -> None:
+    old = unpack(release)
+    with (
+        mixed_quorum(tmp_path / "nodes", [old]) as quorum,
+        contextlib.closing(LeaseEndpoints(tmp_path, quorum.endpoints)) as endpoints,
+    ):
+        endpoint = endpoints.make("pod-0", "endpoint/saved")
+        endpoint.variables = {"PYTHONPATH": str(old.package.parent)}
         term = endpoint.start().until_accepted("alice", DURATION_S)
         assert f'version="{release.reported_version}"' in ask(endpoint.pod_port, "GET", "/metrics").body.decode()
         endpoint.until_saved()
         endpoint.kill()
+        restart_as(quorum, quorum.nodes[0])
         endpoint.variables = {}
         assert endpoint.start().until_accepted("alice", DURATION_S) == term

@@ -12,7 +12,6 @@ import yaml
 
 from compat.promises import PROMISES, Problems, changed, flat
 from compat.shell import Shell
-from support.releases import V0_11_0, unpack
 
 ANNOTATIONS = (
     "lease=reports,mail",
@@ -130,16 +129,6 @@ def test_annotation_has_same_effect_as_in_earlier_releases(pods: dict[str, Any],
     plain = settings(pods[""])
     effect = {key: value for key, value in settings(pods[annotations]).items() if plain.get(key) != value}
     PROMISES.check("inject", annotations, effect, changed(f"inject {annotations.partition('=')[0]} "))
-
-
-def test_endpoint_of_an_earlier_release_exits_instead_of_running_without_the_gate(tmp_path: Path) -> None:
-    shell = Shell(tmp_path)
-    ran = shell.run("inject", "--endpoints", "127.0.0.1:1", stdin=manifest("lease-endpoint=shop/lock gate-writes=all"))
-    assert ran.code == 0, ran.err
-    [endpoint] = yaml.safe_load(ran.out)["spec"]["initContainers"]
-    ran = shell.run(*endpoint["args"], code=unpack(V0_11_0))
-    assert ran.code == 2
-    assert "--gate-writes" in ran.err
 
 
 def test_pod_without_a_sidecar_gets_the_same_variables_and_files(tmp_path: Path) -> None:

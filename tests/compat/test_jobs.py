@@ -1,19 +1,16 @@
-"""Scheduled jobs beside 0.12.0, which does not know their records: a rollback, a mixed quorum, and an older one."""
+"""The records of scheduled jobs survive a rollback to the latest release, and another upgrade."""
 
 from functools import partial
 from pathlib import Path
 
-import leaderlease
-from compat.mixed import mixed_quorum, restart_as, stop_cleanly, versions
-from compat.shell import Shell
-from leaderlease import Client, LeaseRefused, blocking
+from compat.mixed import LATEST, mixed_quorum, restart_as, stop_cleanly, versions
+from leaderlease import Client, blocking
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.requests.periods import PERIOD
 from leaderlease.wire.session.periods import FAILED, SUCCEEDED, JobRecord
 from support.durations import LONG_LEASE
 from support.processes import Quorum, wait_connected
-from support.refusals import raises, refused
-from support.releases import CURRENT, V0_12_0, unpack
+from support.releases import CURRENT, unpack
 from support.waiting import PATIENCE_S
 
 SET = "shop/jobs"
@@ -37,7 +34,7 @@ def declare_set(quorum: Quorum) -> None:
 
 
 def test_j1_records_survive_a_rollback_with_a_compaction_and_new_members_and_another_upgrade(tmp_path: Path) -> None:
-    earlier = unpack(V0_12_0)
+    earlier = unpack(LATEST)
     with mixed_quorum(tmp_path) as quorum:
         declare_set(quorum)
         written = quorum.ask(partial(raise_all, steps=STEPS))
@@ -46,7 +43,7 @@ def test_j1_records_survive_a_rollback_with_a_compaction_and_new_members_and_ano
 
         for node in quorum.nodes:
             restart_as(quorum, node, earlier)
-        assert versions(quorum) == [V0_12_0.reported_version] * 3
+        assert versions(quorum) == [LATEST.reported_version] * 3
         spares = [quorum.add(), quorum.add()]
         for spare in spares:
             spare.code = earlier
@@ -71,41 +68,3 @@ def test_j1_records_survive_a_rollback_with_a_compaction_and_new_members_and_ano
         quorum.wait_ready()
         assert quorum.ask(read_all, 3, 4) == written
         assert quorum.ask(partial(raise_all, steps=dict.fromkeys(STEPS, 1)), 4, 3) == written
-
-
-def test_job_skips_the_older_nodes_of_a_mixed_quorum_and_they_store_its_record(tmp_path: Path) -> None:
-    earlier, name = unpack(V0_12_0), f"{SET}/mixed"
-    with mixed_quorum(tmp_path, (earlier, earlier, CURRENT)) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
-        declare_set(quorum)
-
-        @leaderlease.once_per("24h", name, endpoints=quorum.endpoints)
-        def job() -> int:
-            return leaderlease.current_run().period
-
-        periods = [job(), job()]
-        ran = shell.run("run", "-q", "--lease", name, "--once-per", "24h", "--", "printenv", "LEASE_PERIOD")
-        assert ran.code == 0, ran.err
-        started = [*filter(None, periods), *map(int, ran.out.split())]
-        assert periods[0] is not None
-        assert len(started) == len(set(started)), "only a call after midnight may run the job again"
-
-        # The node that has written the record is gone, and the only one that can answer has never run this version.
-        quorum.nodes[2].kill()
-        restart_as(quorum, quorum.nodes[0])
-        record = quorum.ask(lambda client: read_record(client, name), 0)
-        assert record.rank == (started[-1], SUCCEEDED)
-
-
-def test_job_gets_one_message_from_a_quorum_that_has_only_older_nodes(tmp_path: Path) -> None:
-    name, named = "shop/too-old", ("shop/too-old", "0.13.0", "upgrade")
-    with mixed_quorum(tmp_path, [unpack(V0_12_0)] * 3) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
-
-        @leaderlease.once_per("24h", name, endpoints=quorum.endpoints)
-        def job() -> None:
-            raise AssertionError("the job has run")
-
-        with raises(LeaseRefused, *named):
-            job()
-        ran = shell.run("run", "--lease", name, "--once-per", "24h", "--", "echo", "the job has run")
-        refused(ran, LeaseRefused.exit_code, named)
-        assert (ran.out, len(ran.err.splitlines())) == ("", 1)

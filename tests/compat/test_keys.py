@@ -6,12 +6,12 @@ Never change or remove a line of ``samples/keys.json``. Its hashes come from ``s
 import json
 from pathlib import Path
 
-from compat.mixed import mixed_quorum
+from compat.mixed import LATEST, mixed_quorum
 from compat.promises import PROMISES, changed
 from leaderlease import blocking
 from leaderlease.parsing.names import stored_name
 from support.durations import LONG_LEASE
-from support.releases import V0_11_0, unpack
+from support.releases import unpack
 from support.waiting import PATIENCE_S
 
 STORED = json.loads((Path(__file__).parent / "samples" / "keys.json").read_text())
@@ -24,9 +24,9 @@ def test_p1_stored_name_of_a_key_never_changes() -> None:
     PROMISES.check("keys", "stored names", found, changed("stored name of "))
 
 
-def test_p1_first_release_with_keys_grants_any_text(tmp_path: Path) -> None:
+def test_p1_latest_release_grants_each_key_under_the_same_name(tmp_path: Path) -> None:
     with (
-        mixed_quorum(tmp_path, (unpack(V0_11_0),)) as quorum,
+        mixed_quorum(tmp_path, (unpack(LATEST),)) as quorum,
         blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client,
     ):
         client.declare("shop/jobs", keys=True, duration=LONG_LEASE)

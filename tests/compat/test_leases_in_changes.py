@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from compat.mixed import mixed_quorum
+from compat.mixed import LATEST, mixed_quorum
 from leaderlease import blocking
 from support.processes import Quorum, wait_connected
-from support.releases import CURRENT, V0_1_1, unpack
+from support.releases import CURRENT, unpack
 from support.stored import until_stored
 from support.waiting import PATIENCE_S, until
 
@@ -84,7 +84,7 @@ def test_lease_of_a_dead_holder_expires_despite_frequent_compactions(tmp_path: P
 
 @pytest.mark.parametrize("earlier", [pytest.param(1, marks=pytest.mark.slow), 2])
 def test_adding_member_to_mixed_version_quorum_does_not_shorten_leases(tmp_path: Path, earlier: int) -> None:
-    versions = [CURRENT] * (3 - earlier) + [unpack(V0_1_1)] * earlier
+    versions = [CURRENT] * (3 - earlier) + [unpack(LATEST)] * earlier
     with mixed_quorum(tmp_path, versions) as quorum, blocking.connect(quorum.endpoints[:1]) as client:
         wait_connected(quorum.nodes)
         client.declare("jobs/dead", duration=DURATION_S, lock_delay=LOCK_DELAY_S)

@@ -1,23 +1,17 @@
-"""The SDK's calls for keys and shards, and what they see after a rollback to a release without sets (P3)."""
+"""The SDK's calls for keys and shards."""
 
 import asyncio
 import contextlib
 import threading
-from pathlib import Path
 
 import pytest
 
 import leaderlease
-from compat.mixed import mixed_quorum, restart_as
 from compat.promises import PROMISES
 from compat.sdk import fields, lease_fields
 from leaderlease import blocking
 from support.durations import LONG_LEASE
-from support.releases import CURRENT, V0_10_0, unpack
 from support.waiting import PATIENCE_S, until_async
-
-KEY = "shop/jobs/a"
-TOO_OLD = "too old"
 
 
 async def test_calls_take_the_name_of_a_key_and_each_key_has_its_own_term(endpoints: str) -> None:
@@ -77,31 +71,3 @@ def test_blocking_shards_ends_all_work_when_one_returns(endpoints: str) -> None:
         client.declare("sets/threads", shards=2, duration=LONG_LEASE)
         client.shards(name="sets/threads", identity="alice", work=work)
     assert ended == [("sets/threads/0", 2), ("sets/threads/1", 2)]
-
-
-async def test_p3_rollback_ends_only_the_parts_of_a_client(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    parts = []
-
-    async def work(shard: int, lease: leaderlease.Lease) -> None:
-        parts.append(lease)
-        await asyncio.Event().wait()
-
-    with mixed_quorum(tmp_path, (CURRENT,)) as quorum:
-        [node] = quorum.nodes
-        async with leaderlease.connect(node.endpoint) as client:
-            for name, kind in (("jobs", {"keys": True}), ("queues", {"shards": 1}), ("billing", {})):
-                await client.declare(f"shop/{name}", duration=LONG_LEASE, **kind)
-            single = await client.acquire("shop/billing", "alice")
-            sharing = asyncio.create_task(client.shards("shop/queues", "alice", work))
-            await until_async(lambda: parts)
-            parts.append(await client.acquire(KEY, "alice"))
-
-            await asyncio.to_thread(restart_as, quorum, node, unpack(V0_10_0))
-            await until_async(lambda: all(TOO_OLD in lease.reason for lease in parts))
-            for call in (client.acquire(KEY, "bob"), client.get(KEY), client.verify(KEY, 1), anext(client.watch(KEY))):
-                with pytest.raises(leaderlease.LeaseRefused, match=TOO_OLD):
-                    await call
-            await until_async(lambda: TOO_OLD in caplog.text)
-            assert await single.renew()
-            assert not sharing.done()
-        await sharing

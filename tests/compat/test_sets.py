@@ -1,47 +1,28 @@
-"""Sets during an upgrade: from 0.10.0, which does not know them (P3, P12), and from the later releases."""
+"""Keys and shards during an upgrade from the latest release, and a set whose quorum has lost a member."""
 
-import subprocess
 from pathlib import Path
 
-import pytest
-
-from compat.mixed import cases, mixed_quorum, restart_as
+from compat.mixed import LATEST, mixed_quorum, restart_as, stop_cleanly
 from compat.shell import Shell
 from leaderlease import blocking
-from leaderlease.errors import LeaseRefused
-from leaderlease.wire.session import Spec
 from support.durations import LONG_LEASE
-from support.releases import CURRENT, RELEASES, V0_10_0, V0_11_0, Release, unpack
+from support.releases import unpack
 from support.sidecars import Sidecar
-from support.waiting import until
+from support.waiting import PATIENCE_S, until
 
 NAME = "shop/queues"
 
 
-def test_p3_set_waits_for_the_last_member_and_keeps_its_count_under_earlier_clients(tmp_path: Path) -> None:
-    earlier = unpack(V0_10_0)
-    with mixed_quorum(tmp_path, (earlier, CURRENT, CURRENT)) as quorum:
-        old, new, _ = quorum.nodes
-        for node, named in ((old, "upgrade"), (new, old.name)):
-            with blocking.connect(node.endpoint) as client:
-                with pytest.raises(LeaseRefused, match=named):
-                    client.declare(NAME, shards=4)
-                assert client.declaration(NAME).spec is None
-
-        restart_as(quorum, old)
-        with blocking.connect(old.endpoint) as client:
+def test_set_is_declared_while_a_member_has_been_down_since_the_others_started(tmp_path: Path) -> None:
+    with mixed_quorum(tmp_path) as quorum:
+        for node in quorum.nodes:
+            stop_cleanly(node)
+        for node in quorum.nodes[:2]:
+            quorum.launch(node)
+        quorum.wait_ready()
+        with blocking.connect(quorum.endpoints[:2], timeout=PATIENCE_S) as client:
             client.declare(NAME, shards=4)
-            for arguments in (("declare", NAME, "--duration", "60s"), ("withdraw", NAME)):
-                command = [*earlier.command, *arguments, "--endpoints", new.endpoint]
-                subprocess.run(command, env=earlier.environment(), check=True, timeout=60)
-            assert client.declaration(NAME).spec == Spec(60_000, mode="Paused", shards=4)
-            client.declare(NAME, duration="60s")
-
-        # A member that was rolled back still votes for parts.
-        restart_as(quorum, old, earlier)
-        quorum.nodes[2].kill()
-        with blocking.connect(new.endpoint) as client:
-            assert client.acquire(f"{NAME}/3", "alice").term == 1
+            assert client.declaration(NAME).spec.shards == 4
 
 
 def until_owner_of(sidecar: Sidecar, count: int) -> dict[int, int]:
@@ -54,12 +35,10 @@ def until_owner_of(sidecar: Sidecar, count: int) -> dict[int, int]:
     return until(f"{sidecar.identity} owns {count} shards", terms)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("release", cases(RELEASES[RELEASES.index(V0_11_0) :]), ids=str)
 def test_keys_and_shards_keep_their_terms_in_a_rolling_upgrade_and_sidecars_of_both_versions_share(
-    release: Release, tmp_path: Path
+    tmp_path: Path,
 ) -> None:
-    old = unpack(release)
+    old = unpack(LATEST)
     with mixed_quorum(tmp_path, [old] * 3) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
         with blocking.connect(quorum.endpoints) as client:
             client.declare("shop/jobs", keys=True, duration=LONG_LEASE)

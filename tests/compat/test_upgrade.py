@@ -1,104 +1,110 @@
-"""Rolling upgrades from each released version while its ``leaderlease run`` and its sidecar hold leases."""
+"""A rolling upgrade from the latest release, and its rollback, while holders of both versions keep their leases."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from compat.mixed import cases, mixed_quorum, programs_for, restart_as, run_client, versions
+from compat.mixed import LATEST, PROGRAMS, mixed_quorum, restart_as, run_client, versions
 from compat.shell import Shell
 from leaderlease import __version__
 from support.processes import Node, Quorum, wait_connected
-from support.releases import CURRENT, RELEASES, V0_1_1, Code, Release, unpack
+from support.releases import CURRENT, Code, unpack
 
-LOCK = ("--namespace", "mixed", "--lease", "lock", "--duration", "never")
+LOCK = ("--namespace", "mixed", "--duration", "never", "--lease")
 
 
 class Upgrade:
-    """Three nodes and two lease holders that initially run the same released version."""
+    """Three nodes that initially run the latest release, and a ``leaderlease run`` and a sidecar of each version."""
 
-    def __init__(self, release: Release, quorum: Quorum, shell: Shell) -> None:
-        self.release = release
-        self.old = unpack(release)
+    def __init__(self, quorum: Quorum, shell: Shell) -> None:
+        self.old = unpack(LATEST)
         self.quorum = quorum
         self.shell = shell
-        self.holder = shell.hold("mixed/kept", "--duration", "5s", "--once", code=self.old)
-        self.sidecar = shell.sidecar("pod-0", *LOCK, code=self.old)
-        self.sidecar.until_leader()
-        self._upgraded = 0
+        codes = {"old": self.old, "new": CURRENT}
+        self.holders = {
+            name: shell.hold(f"mixed/run-{name}", "--duration", "8s", "--once", code=code)
+            for name, code in codes.items()
+        }
+        self.sidecars = {name: shell.sidecar(name, *LOCK, f"lock-{name}", code=code) for name, code in codes.items()}
+        for sidecar in self.sidecars.values():
+            sidecar.until_leader()
         self._terms: dict[Path, int] = {}
 
-    def upgrade_next_node(self) -> None:
-        restart_as(self.quorum, self.quorum.nodes[self._upgraded])
-        self._upgraded += 1
-        wait_connected(self.quorum.nodes[:3])
-        expected = [__version__] * self._upgraded + [self.release.reported_version] * (3 - self._upgraded)
+    def restart(self, node: Node, code: Code) -> None:
+        restart_as(self.quorum, node, code)
+        members = self.quorum.nodes[:3]
+        wait_connected(members)
+        expected = [__version__ if one.code == CURRENT else LATEST.reported_version for one in members]
         assert versions(self.quorum) == expected
 
     def check_clients(self, *, sdk: Code, at: Node) -> None:
         """Run each client program, and assert that it gets a higher term than in its previous run."""
-        for program in programs_for(self.release):
+        for program in PROGRAMS:
             term = run_client(self.shell, program, sdk=sdk, at=at)["term"]
             assert term > self._terms.get(program, 0)
             self._terms[program] = term
 
     def check_holders(self) -> None:
-        """Assert that both holders still hold their leases with their original terms."""
-        self.holder.until_renewed()
-        self.shell.json("verify", "mixed/kept", "1")
-        assert self.sidecar.document()["token"] == 1
+        """Assert that all holders still hold their leases with their original terms."""
+        for name, holder in self.holders.items():
+            holder.until_renewed()
+            self.shell.json("verify", f"mixed/run-{name}", "1")
+            assert self.sidecars[name].document()["token"] == 1
 
-    def try_change(self, line: str, *, by: Code, at: Node) -> bool:
-        """Run a ``leaderlease quorum`` command, and return whether it succeeded.
-
-        The only tolerated failure is that a member of 0.1.1 is too old for the change (see docs/upgrade.md).
-        """
+    def change(self, line: str, *, by: Code, at: Node) -> None:
+        """Run a ``leaderlease quorum`` command, which must succeed."""
         ran = self.shell.run("quorum", *line.split(), "--endpoints", at.endpoint, code=by)
-        is_too_old = self.release == V0_1_1 and ran.code == 77 and "version" in ran.err
-        assert ran.code == 0 or is_too_old, ran.err
-        return not is_too_old
+        assert ran.code == 0, ran.err
+
+    def add_and_remove_member(self, code: Code, *, at: Node) -> None:
+        """Let a learner of this version become a member, and remove it with the command of the latest release."""
+        spare = self.quorum.add()
+        spare.code = code
+        self.quorum.join(spare)
+        self.change(f"add {spare.name}", by=CURRENT, at=at)
+        self.quorum.wait_ready()
+        self.change(f"remove {spare.name}", by=self.old, at=at)
+        spare.kill()
 
 
 @pytest.fixture
-def upgrade(release: Release, tmp_path: Path) -> Iterator[Upgrade]:
-    quorum = mixed_quorum(tmp_path, [unpack(release)] * 3, settings_of=release)
-    with quorum, Shell(tmp_path, quorum.endpoints) as shell:
-        yield Upgrade(release, quorum, shell)
+def upgrade(tmp_path: Path) -> Iterator[Upgrade]:
+    with mixed_quorum(tmp_path, [unpack(LATEST)] * 3) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
+        yield Upgrade(quorum, shell)
 
 
-@pytest.mark.parametrize("release", cases(RELEASES), ids=str)
-def test_holders_keep_their_terms_during_a_rolling_upgrade(upgrade: Upgrade) -> None:
-    first, _, last = upgrade.quorum.nodes
-    upgrade.upgrade_next_node()
+def test_holders_keep_their_terms_during_a_rolling_upgrade_and_its_rollback(upgrade: Upgrade) -> None:
+    first, second, last = upgrade.quorum.nodes
+    upgrade.restart(first, CURRENT)
     upgrade.check_clients(sdk=upgrade.old, at=first)
     upgrade.check_clients(sdk=CURRENT, at=last)
 
-    upgrade.upgrade_next_node()
+    upgrade.restart(second, CURRENT)
     upgrade.check_clients(sdk=upgrade.old, at=last)
 
-    upgrade.upgrade_next_node()
+    upgrade.restart(last, CURRENT)
     upgrade.check_holders()
 
-    # The current sidecar finds the nonce in the state directory of the old one.
-    upgrade.sidecar.kill()
-    assert upgrade.shell.sidecar("pod-0", *LOCK).until_leader()["token"] == 1
+    for node in (last, second, first):
+        upgrade.restart(node, upgrade.old)
+    upgrade.check_holders()
+
+    # Each sidecar finds the nonce in the state directory of the other version.
+    for name, code in (("old", CURRENT), ("new", upgrade.old)):
+        upgrade.sidecars[name].kill()
+        assert upgrade.shell.sidecar(name, *LOCK, f"lock-{name}", code=code).until_leader()["token"] == 1
 
 
-@pytest.mark.parametrize("release", cases(RELEASES[1:]), ids=str)
 def test_holders_keep_their_terms_when_membership_changes_during_rolling_upgrade(upgrade: Upgrade) -> None:
-    """Release 0.1.0 is excluded because it does not support membership changes."""
-    quorum = upgrade.quorum
-    first, _, last = quorum.nodes
-    upgrade.upgrade_next_node()
-    upgrade.try_change("compact", by=CURRENT, at=last)
+    first, second, last = upgrade.quorum.nodes
+    upgrade.restart(first, CURRENT)
+    upgrade.change("compact", by=CURRENT, at=last)
+    upgrade.add_and_remove_member(CURRENT, at=last)
 
-    upgrade.upgrade_next_node()
-    quorum.join(spare := quorum.add())
-    if upgrade.try_change("add node-3", by=CURRENT, at=first):
-        quorum.wait_ready()
-        assert upgrade.try_change("remove node-3", by=upgrade.old, at=last)
-    spare.kill()
+    upgrade.restart(second, CURRENT)
+    upgrade.change("compact", by=upgrade.old, at=first)
+    upgrade.add_and_remove_member(upgrade.old, at=first)
 
-    upgrade.upgrade_next_node()
-    assert upgrade.try_change("compact", by=upgrade.old, at=last)
+    upgrade.restart(last, CURRENT)
     upgrade.check_holders()

@@ -1,4 +1,4 @@
-"""Real nodes, also of an earlier release, work with more vacant leases than a node keeps in memory."""
+"""Real nodes, also of the latest release, work with more vacant leases than a node keeps in memory."""
 
 import asyncio
 from collections.abc import Iterator
@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from compat.mixed import mixed_quorum, stop_cleanly
+from compat.mixed import LATEST, mixed_quorum, stop_cleanly
 from leaderlease import blocking
 from leaderlease.controller.connections.lease_histories import LeaseHistories
 from leaderlease.load.members import write_released
 from leaderlease.paxos.unloaded import VACANT_KEPT
 from support.processes import Quorum
-from support.releases import CURRENT, V0_1_1, unpack
+from support.releases import CURRENT, unpack
 from support.waiting import PATIENCE_S
 
 COUNT = VACANT_KEPT + 1_500
@@ -57,7 +57,7 @@ def test_clients_see_every_lease_and_the_operator_only_those_in_memory(quorum: Q
 @pytest.mark.parametrize("is_earlier", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_new_member_gets_the_leases_that_the_others_have_only_on_disk(quorum: Quorum, is_earlier: bool) -> None:
     spare = quorum.add()
-    spare.code = unpack(V0_1_1) if is_earlier else CURRENT
+    spare.code = unpack(LATEST) if is_earlier else CURRENT
     quorum.join(spare)
     with blocking.connect(quorum.endpoints[:3]) as client:
         client.quorum.add("node-3", timeout=PATIENCE_S)

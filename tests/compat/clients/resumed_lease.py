@@ -1,4 +1,4 @@
-"""Exercises a quorum with SDK 0.10.0 or later. Prints the SDK's path and the term."""
+"""Uses a lease that another client resumes. Prints the SDK's path and the term."""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""Exercises a quorum with SDK 0.12.0 or later. Prints the SDK's path and the term of a scheduled job."""
+"""Uses an ``Elector`` and keys with any text. Prints the SDK's path and the term of a scheduled job."""
 
 import asyncio
 import json

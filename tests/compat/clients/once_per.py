@@ -1,4 +1,4 @@
-"""Exercises a quorum with SDK 0.13.0 or later. Prints the SDK's path and the term of a job of ``once_per``."""
+"""Uses ``once_per``. Prints the SDK's path and the term of a job of ``once_per``."""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""Exercises a quorum with SDK 0.1.0 or later. Prints the SDK's path, the term and the number of declared leases."""
+"""Uses leases through the async client. Prints the SDK's path and the term."""
 
 import asyncio
 import json
@@ -24,8 +24,8 @@ async def main() -> None:
             assert await client.verify("mixed/asyncio", lease.term)
             assert not await client.try_acquire("mixed/asyncio", "bob")
         assert (await client.status()).members_healthy == 3
-        fleet = await client.declared("fleet/")
-    print(json.dumps({"sdk": leaderlease.__file__, "term": lease.term, "fleet": len(fleet)}))
+        assert "mixed/declared" in await client.declared("mixed/")
+    print(json.dumps({"sdk": leaderlease.__file__, "term": lease.term}))
 
 
 asyncio.run(main())

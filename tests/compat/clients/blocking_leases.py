@@ -1,8 +1,7 @@
-"""Exercises a quorum with SDK 0.1.1 or later. Prints the SDK's path and the term."""
+"""Uses leases through the blocking client. Prints the SDK's path and the term."""
 
 import json
 import sys
-import time
 
 import leaderlease
 from leaderlease import blocking
@@ -15,9 +14,6 @@ with blocking.connect(sys.argv[1], wait=5, priority=1) as client:
         assert client.get("mixed/blocking").holder.name == "alice"
         assert client.verify("mixed/blocking", lease.term)
         assert not client.try_acquire("mixed/blocking", "bob")
-        # A node of 0.1.1, which reports 0.1.0, lists a lease only when it is on that node's own disk.
-        while client.status().version == "0.1.0" and not client.list("mixed/blocking"):
-            time.sleep(0.02)
         assert "mixed/blocking" in [info.name for info in client.list("mixed/")]
         client.step_down("mixed/blocking")
         assert lease.ending.wait(30)

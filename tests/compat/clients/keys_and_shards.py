@@ -1,4 +1,4 @@
-"""Exercises a quorum with SDK 0.11.0 or later. Prints the SDK's path and the term of a key."""
+"""Uses keys and shards. Prints the SDK's path and the term of a key."""
 
 import json
 import sys
