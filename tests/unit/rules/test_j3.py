@@ -6,7 +6,7 @@ from concurrent.futures import thread
 
 import pytest
 
-from leaderlease.client.blocking.job_run import Ending, Run, judge
+from leaderlease.client.blocking.job_run import Checks, Ending, Run, judge
 from leaderlease.errors import LeaseLost
 from leaderlease.run.results import interruption
 
@@ -39,51 +39,51 @@ def stopped_run() -> tuple[Run, LeaseLost]:
 
 @pytest.mark.parametrize("left_s", [10, 0])
 def test_j3_return_is_a_success_even_after_a_loss(left_s: float) -> None:
-    assert judge(run_with(left_s), None) == (Ending.SUCCESS, None)
+    assert judge(Checks.of(run_with(left_s)), None) == (Ending.SUCCESS, None)
 
 
 @pytest.mark.parametrize("error", [ValueError(), LeaseLost("another lease"), ExceptionGroup("", [OSError()])])
 def test_j3_exception_of_the_job_is_a_failure(error: Exception) -> None:
-    assert judge(run_with(10), error) == (Ending.FAILURE, error)
+    assert judge(Checks.of(run_with(10)), error) == (Ending.FAILURE, error)
 
 
 @pytest.mark.parametrize("error", [SystemExit(0), KeyboardInterrupt(), asyncio.CancelledError(), GeneratorExit()])
 def test_j3_exit_or_cancellation_is_no_result(error: BaseException) -> None:
-    assert judge(run_with(10), error) == (Ending.INTERRUPTED, error)
+    assert judge(Checks.of(run_with(10)), error) == (Ending.INTERRUPTED, error)
 
 
 def test_j3_cleanup_that_fails_during_an_exit_is_no_result() -> None:
     error = OSError()
     error.__context__ = SystemExit()
-    assert judge(run_with(10), error) == (Ending.INTERRUPTED, error)
+    assert judge(Checks.of(run_with(10)), error) == (Ending.INTERRUPTED, error)
 
 
 def test_j3_exit_that_the_job_turns_into_an_exception_is_a_failure() -> None:
     error = RuntimeError()
     error.__context__ = error.__cause__ = SystemExit(2)
-    assert judge(run_with(10), error) == (Ending.FAILURE, error)
+    assert judge(Checks.of(run_with(10)), error) == (Ending.FAILURE, error)
 
 
 def test_j3_exception_after_a_loss_is_no_result() -> None:
     error = ValueError()
-    assert judge(run_with(0), error) == (Ending.INTERRUPTED, error)
+    assert judge(Checks.of(run_with(0)), error) == (Ending.INTERRUPTED, error)
 
 
 def test_j3_exception_while_python_shuts_down_is_no_result(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(thread, "_shutdown", True)
-    assert judge(run_with(10), RuntimeError())[0] is Ending.INTERRUPTED
+    assert judge(Checks.of(run_with(10)), RuntimeError())[0] is Ending.INTERRUPTED
 
 
 def test_j3_return_after_a_failed_check_is_no_result() -> None:
     run, loss = stopped_run()
-    assert judge(run, None) == (Ending.STOPPED, loss)
+    assert judge(Checks.of(run), None) == (Ending.STOPPED, loss)
 
 
 def test_j3_only_the_loss_of_a_failed_check_is_kept_from_the_caller() -> None:
     run, loss = stopped_run()
     mixed = ExceptionGroup("", [loss, ValueError()])
-    assert judge(run, loss) == judge(run, ExceptionGroup("", [loss])) == (Ending.STOPPED, loss)
-    assert judge(run, mixed) == (Ending.INTERRUPTED, mixed)
+    assert judge(Checks.of(run), loss) == judge(Checks.of(run), ExceptionGroup("", [loss])) == (Ending.STOPPED, loss)
+    assert judge(Checks.of(run), mixed) == (Ending.INTERRUPTED, mixed)
 
 
 def is_result(code: int, *passed_on: signal.Signals, lost: str = "", has_started: bool = True) -> bool:
