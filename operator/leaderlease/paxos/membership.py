@@ -39,8 +39,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         cluster: The cluster UUID, which is sent in every hello.
         epoch: The configuration's sequence number, starting at 1, which is sent in every request.
         members: The voting members, sorted by UUID.
-        before: The previous epoch's members, from which registers are copied (K3). Empty in epoch 1. Versions without
-            support for membership changes require a majority of both ``members`` and ``before``.
+        before: The previous epoch's members, from which registers are copied (K3). Empty in epoch 1.
         floor: An exclusive lower bound for all new terms.
     """
 
@@ -119,7 +118,7 @@ _decoder = msgspec.msgpack.Decoder(Configuration)
 def encode_configuration(configuration: Configuration) -> bytes:
     """Encode a configuration so that members can compare their configurations.
 
-    The minimum term (``floor``) is omitted if it is 0, to match the encoding used by older versions.
+    The minimum term (``floor``) is omitted if it is 0, because members compare the bytes with stored ones.
     """
     fields = [getattr(configuration, name) for name in Configuration.__struct_fields__]
     return _encoder.encode(fields if configuration.floor else fields[:-1])

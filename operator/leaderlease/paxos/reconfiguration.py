@@ -21,7 +21,6 @@ from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.messages import Copied
 from leaderlease.paxos.register import NEVER, Record
-from leaderlease.paxos.timers import end_at
 
 DISPUTE_MS: Final = 200
 """Two source members disagree about a lease timer if their expiry times differ by more than this many milliseconds."""
@@ -48,6 +47,7 @@ def own_state(acceptor: Acceptor) -> Copy:
     copy.epoch = acceptor.epoch
     copy.is_closed = acceptor.is_closed
     copy.has_ended = True
+    copy.reported.below = 0
     return copy
 
 
@@ -177,7 +177,7 @@ class _Timers:
 
     def __init__(self, own: Acceptor, others: Sequence[Copy], now_ms: int, majority: int, *, is_source: bool) -> None:
         self._own = own if is_source else None
-        self._reported = [copy.reported for copy in others]
+        self._reported = [copy.reported.ends_ms for copy in others]
         self._now_ms = now_ms
         self._place = min(majority, len(others) + is_source) - 1
         self.is_disputed = False
@@ -187,7 +187,7 @@ class _Timers:
 
         Timers for earlier holders are ignored, because those holders have already stopped.
         """
-        ends_ms = [end_at(reported, entry) for reported, entry in zip(self._reported, entries, strict=False)]
+        ends_ms = [reported.get(entry.key, 0) for reported, entry in zip(self._reported, entries, strict=False)]
         if self._own is not None:
             register = self._own.registers.get(entries[-1].key)
             ends_ms.append(register.expires_ms if register is not None else 0)
@@ -196,10 +196,7 @@ class _Timers:
 
     def of_unchanged(self, keys: Sequence[str]) -> dict[str, int]:
         """Return the merged expiry times for leases that are held, with the same value, at every source member."""
-        columns = [
-            [NEVER] * len(keys) if reported is None else [reported.ends_ms.get(key, 0) for key in keys]
-            for reported in self._reported
-        ]
+        columns = [[reported.get(key, 0) for key in keys] for reported in self._reported]
         if self._own is not None:
             own_ms = (self._own.registers[key].expires_ms for key in keys)
             # As in a report, a permanent lock has no time.

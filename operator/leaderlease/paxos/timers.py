@@ -7,8 +7,6 @@
 - Times are not adjusted for clock drift. The holder's validity period already allows for the fastest clock over the
   full duration, so it does not matter which member's clock measures which part. An extra margin would accumulate with
   every epoch change.
-- A source member that runs an older version reports no times. Each lease that is not vacant at that member gets a full
-  lease duration.
 
 Restarting every timer instead would let frequent compactions prevent all expiry.
 """
@@ -28,6 +26,8 @@ Even with the longest lease names, the page still fits in one frame.
 """
 UNREAD: Final = 1 << 31
 """The initial cursor for reading a member's timers. It is higher than any index, because timers are read backwards."""
+NO_TIMERS: Final = Timers((), (), UNREAD, is_first=False)
+"""The timers of a page from a member whose times are not wanted, or not valid yet."""
 
 
 def report(table: Table, entries: Sequence[Copied], below: int, now_ms: int, *, is_end: bool) -> Timers:
@@ -74,13 +74,3 @@ class Reported:
         # Ignore the position of a page that continues an earlier scan: this scan needs its own first page.
         if timers.is_first or self.below != UNREAD:
             self.below = timers.below
-
-
-def end_at(reported: Reported | None, entry: Copied) -> int:
-    """Return when the lease timer for ``entry`` expires at the source member.
-
-    A result of ``NEVER`` means that the source reports no timers, so a full lease duration applies.
-    """
-    if reported is None:
-        return 0 if entry.is_vacant else NEVER
-    return reported.ends_ms.get(entry.key, 0)

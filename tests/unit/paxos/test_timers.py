@@ -141,7 +141,6 @@ def test_lease_timers_are_copied_again_for_each_membership_change() -> None:
     _page(copy, source, own, 700, epoch=3)
     assert copy.lacks_timers(3)
     _page(copy, source, own, 700, epoch=3)
-    assert copy.reported is not None
     assert (copy.below, copy.reported.ends_ms) == (0, {KEY: 1_702})
 
 
@@ -153,7 +152,6 @@ def test_no_timer_is_skipped_when_leases_are_released_during_a_paginated_copy() 
         release(source, keys.pop(0))
         release(source, keys.pop())
         pages.append(_page(copy, source, own))
-    assert copy.reported is not None
     assert copy.reported.ends_ms == dict.fromkeys(keys, EXPIRY_MS + 1)
     assert max(len(page.timers.keys) for page in pages if page.timers) == TIMERS_PAGE_MAX > COPY_PAGE_MAX
     assert _page(copy, source, own).timers == Timers((), (), 0, is_first=False)
@@ -170,16 +168,10 @@ def test_lease_that_expired_on_all_old_members_stays_vacant_in_new_epoch(is_noti
     assert own.is_vacant(KEY)
 
 
-@pytest.mark.parametrize("is_new", [False, True])
-@pytest.mark.parametrize(("is_vacant", "left_ms"), [(False, EXPIRY_MS), (True, 0)])
-def test_held_lease_restarts_at_its_full_duration_if_a_peer_sends_no_timers(
-    is_new: bool, is_vacant: bool, left_ms: int
-) -> None:
-    own, old, copy = _learner() if is_new else _renewed_at(0), _renewed_at(0), Copy()
-    if is_vacant:
-        old.expire(KEY, 5_000)
-    copy.take(replace(copy_page(old, copy.request(1, 2), 5_000), timers=None), own, 5_000)
-    assert _open(own, [copy, _read(_renewed_at(0), own, 5_000)] if is_new else [copy], 5_000) == left_ms
+def test_page_without_timers_makes_no_source() -> None:
+    own, source, copy = _closed(holding(KEY)), _renewed_at(0), Copy()
+    copy.take(replace(copy_page(source, copy.request(1, 2), 0), timers=None), own, 0)
+    assert sources(SECOND, {"1": own_state(own), "2": copy}) == ()
 
 
 def test_epoch_change_keeps_the_lease_timer_when_the_same_holder_has_a_newer_ballot() -> None:

@@ -64,6 +64,8 @@ def _close_epoch(acceptor: Acceptor) -> None:
 def _copy(epoch: int, *entries: Copied, is_closed: bool = True) -> Copy:
     copy = Copy()
     copy.epoch, copy.is_closed, copy.has_ended = epoch, is_closed, True
+    copy.reported.below = 0
+    copy.reported.ends_ms = {entry.key: 2_500 for entry in entries if not entry.is_vacant}
     copy.entries = {entry.key: entry for entry in entries}
     return copy
 
@@ -230,7 +232,7 @@ def test_k4_epoch_change_updates_the_lease_timer_even_if_the_value_is_unchanged(
     acceptor.expire(KEY, 2_000)
     acceptor.open(2, planned.copies, 2_000)
     acceptor.carry_timers(planned.unchanged, 2_000)
-    assert [(key, register.remaining_ms(2_000)) for key, register in acceptor.live(2_000)] == [(KEY, 1_001)]
+    assert [(key, register.remaining_ms(2_000)) for key, register in acceptor.live(2_000)] == [(KEY, 500)]
     assert acceptor.renew(Renew(2, 6, "3", 1, (RenewItem(KEY, 1, digest(VALUE)),)), 2_000) == Renewed(6)
 
 

@@ -1,4 +1,4 @@
-"""Sanitizes text that a node relays between clients, because older clients and nodes do not validate that text.
+"""Sanitizes text that a node relays between clients, which may come unchecked from a client or an old disk.
 
 Unsanitized text could inject lines into a log or make a message exceed the frame size limit.
 """

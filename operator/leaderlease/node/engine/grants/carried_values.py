@@ -1,7 +1,7 @@
 """Creates and recognizes register values that are preserved across a disaster recovery (F8, F9).
 
 These "carried" values contain a marker. Because the marker is part of the value, it survives new ballots, copying
-between nodes and compaction, and is cleared by the next write. Older versions treat marked values as ordinary values.
+between nodes and compaction, and is cleared by the next write.
 """
 
 from typing import Final

@@ -3,7 +3,7 @@
 - A report is valid for ``VALID_MS``. After that, every candidate counts as ready.
 - Readiness affects only the order of candidates, where it outranks every preference. If no candidate is ready, one of
   them still leads, because some applications are ready only as leader.
-- An operator reports to one node, which forwards the report in a Ping, a message that earlier versions also answer.
+- An operator reports to one node, which forwards the report in a Ping.
 - A candidate can also declare itself unready. A report cannot override that.
 """
 

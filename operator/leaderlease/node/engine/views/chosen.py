@@ -207,9 +207,6 @@ class ChosenValues:
         term, holder = (value.term, value.holder) if value is not None else (0, None)
         view.ballot = ballot
         view.value = None
-        if term < view.term and not view.ended:
-            # A client below level 10 drops the events of an earlier term, and would keep showing this holder.
-            self._emit(name, view, kind="resync", holder=None)
         view.is_unconfirmed = False
         if (view.term, view.holder) != (term, holder):
             view.term = term

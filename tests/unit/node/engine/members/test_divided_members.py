@@ -1,17 +1,14 @@
 """Tests that a membership change requires a connected majority of the new members and reports its result (F11)."""
 
-from typing import Any
-
 import pytest
-from msgspec.structs import replace
 
 from leaderlease.errors import QuorumUnavailable
 from leaderlease.node.connection import Connection
 from leaderlease.node.engine.members.changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, STEP_MS, why_divided
 from leaderlease.node.server import SessionServer
 from leaderlease.paxos.membership import first_configuration
-from leaderlease.paxos.messages import Following, FollowRequest, Pong
-from leaderlease.wire.session import LEVEL, AcquireRequest, GoAway, own_hello
+from leaderlease.paxos.messages import FollowRequest
+from leaderlease.wire.session import AcquireRequest, GoAway, own_hello
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint, Members, MembersRequest
 from support.bare import bare_server
 from support.core import ALICE
@@ -107,24 +104,11 @@ def test_membership_change_waits_limited_time_for_learners_to_reach_each_other()
         cluster.change(1, add="23", remove="1")
 
 
-def test_membership_change_proceeds_if_older_members_do_not_report_reachability(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    cluster = Cluster()
-    send = cluster.send
-
-    def without_report(source: str, target: str, message: Any) -> None:
-        send(source, target, replace(message, reaches=None) if isinstance(message, Following | Pong) else message)
-
-    monkeypatch.setattr(cluster, "send", without_report)
-    assert cluster.change(1, remove="1").epoch == 2
-
-
-def connect(server: SessionServer, level: int = LEVEL) -> Connection:
+def connect(server: SessionServer) -> Connection:
     """Return a client connection without a socket. Messages that the node sends accumulate in ``_out``."""
     connection = server.accept()
     server.on_made(connection)
-    server.on_hello(connection, replace(own_hello("client"), level=level))
+    server.on_hello(connection, own_hello("client"))
     return connection
 
 
@@ -149,9 +133,9 @@ async def test_removed_node_reports_the_result_of_its_removal_before_redirecting
     assert (outcome.epoch, outcome.step, type(farewell)) == (2, "", GoAway)
 
 
-async def test_endpoints_are_sent_only_to_clients_whose_protocol_supports_them() -> None:
+async def test_endpoints_are_sent_to_present_and_later_clients() -> None:
     server, endpoints = server_of(Cluster()), Endpoints((MemberEndpoint("1", "a:7400"),))
-    early = [connect(server), connect(server, 2)]
+    early = connect(server)
     server.announce(endpoints)
-    late = [connect(server), connect(server, 2)]
-    assert [one._out[1:] for one in (*early, *late)] == [[endpoints], [], [endpoints], []]
+    late = connect(server)
+    assert [one._out[1:] for one in (early, late)] == [[endpoints], [endpoints]]
