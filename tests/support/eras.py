@@ -7,7 +7,7 @@ from leaderlease.paxos.membership import MEMBER_KEY, configuration_value, first_
 from leaderlease.paxos.register import Record
 from leaderlease.wire import session as wire
 from support.memory import MemoryDisk
-from support.nodes import CLUSTER, Client, Cluster, Node
+from support.nodes import CLUSTER, Cluster, Node
 
 
 def recover(cluster: Cluster, survivors: str = "1", *, without_records: str = "") -> None:
@@ -15,7 +15,7 @@ def recover(cluster: Cluster, survivors: str = "1", *, without_records: str = ""
 
     Args:
         survivors: The members whose disks have survived.
-        without_records: The founding members that store only the configuration, as earlier versions do.
+        without_records: The founding members that store only the configuration, as on the disk of an old release.
     """
     era, names = cluster.configuration.era, list(cluster.nodes)
     for name in names:
@@ -34,16 +34,9 @@ def recover(cluster: Cluster, survivors: str = "1", *, without_records: str = ""
     cluster.run()
 
 
-def client_at(cluster: Cluster, member: int, level: int = wire.LEVEL) -> Client:
-    """Return a client that is connected to ``member`` and uses the given protocol level."""
-    client = cluster[member].client()
-    client.session.level = level
-    return client
-
-
 def confirm(cluster: Cluster, member: int = 1, era: int = 1, run_ms: int = 100) -> list[Any]:
     """Send a ``confirm-locks`` request for the given era to a node, and return the node's responses."""
-    client = client_at(cluster, member)
+    client = cluster[member].client()
     client.tell(wire.ConfirmLocksRequest(1, era))
     cluster.run(run_ms)
     return client.inbox

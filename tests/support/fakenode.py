@@ -339,7 +339,7 @@ class FakeConnection(asyncio.Protocol):
 
     def _release(self, message: wire.ReleaseRequest) -> None:
         lease = self.quorum.lease(message.name)
-        if lease.holder is None or lease.holder.nonce != message.nonce:
+        if lease.holder is None or lease.holder.nonce != message.nonce or message.term not in (0, lease.term):
             self.push(wire.Failed(message.request, "not_holder", "the lease is not held with this nonce"))
             return
         lease.holder = None

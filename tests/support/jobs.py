@@ -18,7 +18,7 @@ def send(
 ) -> Client:
     """Send a request for a record to a node, and return the client that gets the answer."""
     client = cluster[at].client()
-    client.session = cluster[at].sessions.open(client, "", by, level=wire.LEVEL)
+    client.session = cluster[at].sessions.open(client, "", by)
     client.tell(wire.PeriodRequest(1, name, start_s, step))
     return client
 

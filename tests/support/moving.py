@@ -53,16 +53,7 @@ class Cable:
         sessions = self.client.cluster[self.node].sessions
         if isinstance(message, wire.Hello):
             self.session = sessions.open(self, "mover", level=message.level)
-            self.push(
-                wire.Hello(
-                    "peer",
-                    1,
-                    1,
-                    cluster=self.client.clusters.get(self.node, "c"),
-                    member=self.node,
-                    level=self.client.level,
-                )
-            )
+            self.push(wire.own_hello("peer", cluster=self.client.clusters.get(self.node, "c"), member=self.node))
         else:
             sessions.receive(self.session, message)
 
@@ -75,7 +66,6 @@ class Mover:
         refusing: Nodes that refuse connections.
         dark: Endpoints where connection attempts time out.
         balanced: The nodes that the endpoint "lb" routes to, one for each attempt.
-        level: The protocol level that the nodes announce in their Hello.
     """
 
     def __init__(
@@ -96,7 +86,6 @@ class Mover:
         self.dark: set[str] = set()
         self.balanced: list[str] = []
         self.clusters: dict[str, str] = {}
-        self.level = wire.LEVEL
         self.cables: list[Cable] = []
         self.held: list[Campaign] = []
         self.unreachable = 0

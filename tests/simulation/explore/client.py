@@ -52,6 +52,11 @@ def _ask(client: Client, term: int = 0) -> Step:
     return client, (Said("ask", client.nonce, client.request, term),)
 
 
+def _release(client: Client) -> Said:
+    """Return a release. It names the term, unless the client never held one (S20)."""
+    return Said("release", client.nonce, term=client.term)
+
+
 def _want(client: Client) -> Step:
     return _ask(replace(client, phase="wanted"))
 
@@ -63,14 +68,14 @@ def _renew(client: Client) -> Step:
 def _cancel(client: Client) -> Step:
     owes = client.may_be_granted and rule("S9")
     sent = [Said("cancel", client.nonce, client.request)]
-    sent.append(Said("release", client.nonce) if owes else Said("closed"))
+    sent.append(_release(client) if owes else Said("closed"))
     return replace(client, phase="ended", how="cancelled", is_owing=owes, is_connected=owes), tuple(sent)
 
 
 def _lose_connection(client: Client) -> Step:
     moved, closed = replace(client, node=1 - client.node), Said("closed")
     if client.is_owing:
-        return moved, (closed, Said("release", client.nonce))
+        return moved, (closed, _release(client))
     if client.phase not in ("wanted", "held"):
         return replace(moved, is_connected=False), (closed,)
     moved, sent = _ask(replace(moved, may_be_granted=True), client.term if client.phase == "held" else 0)
@@ -79,14 +84,14 @@ def _lose_connection(client: Client) -> Step:
 
 def _stop(client: Client) -> Step:
     """Begin stopping the work. If rule S7 is disabled, release the lease before the work has stopped."""
-    return replace(client, phase="ending", how="released"), () if rule("S7") else (Said("release", client.nonce),)
+    return replace(client, phase="ending", how="released"), () if rule("S7") else (_release(client),)
 
 
 def _finish(client: Client) -> Step:
     """Handle the completion of the client's work. If the lease was lost, disconnect without releasing it."""
     ended = replace(client, phase="ended", left=0)
     if client.how == "released" and rule("S7"):
-        return replace(ended, is_owing=True), (Said("release", client.nonce),)
+        return replace(ended, is_owing=True), (_release(client),)
     return replace(ended, is_connected=False), (Said("closed"),)
 
 
@@ -115,7 +120,7 @@ def _hear(client: Client, said: Said) -> Step:
             return replace(client, has_spoken=True), (Said("keepalive"),)
         case "done" if client.is_owing:
             if said.nonce:
-                return client, (Said("release", client.nonce),)
+                return client, (_release(client),)
             return replace(client, is_owing=False, is_connected=False), (Said("closed"),)
         case "granted" if client.phase == "wanted":
             if left <= 0:

@@ -21,7 +21,9 @@ ENDS: tuple[tuple[Codec[Any, Any], Codec[Any, Any]], ...] = ((PEER, PEER), (NODE
 """Pairs of (receiving codec, sending codec)."""
 
 PEER_MESSAGES: tuple[Any, ...] = (
-    session.Hello("peer", 1, 1, "cluster", "member-1", 1, "nonce", 1, "node-1", "h:1", "0.1", "", b"x"),
+    session.Hello(
+        "peer", 1, 1, "cluster", "member-1", 1, "nonce", 1, "node-1", "h:1", "0.1", "", b"x", level=session.LEVEL
+    ),
     peer.Prepare(1, "l/a", BALLOT, "n", (peer.Evidence(BALLOT, "n"),)),
     peer.Promise("l/a", BALLOT, BALLOT, VALUE),
     peer.Guarded("l/a", BALLOT, None, BALLOT, VALUE),
@@ -45,11 +47,11 @@ PEER_MESSAGES: tuple[Any, ...] = (
     peer.Pong(1, 2, 3),
 )
 CLIENT_MESSAGES: tuple[Any, ...] = (
-    session.Hello("client", 1, 1),
+    session.own_hello("client"),
     session.KeepAlive(1),
     session.AcquireRequest(1, 2, "shop/lock", HOLDER, 3_000, True, 1, 2, 3),
     session.CancelRequest(1),
-    session.ReleaseRequest(1, "shop/lock", HOLDER.nonce, "next"),
+    session.ReleaseRequest(1, "shop/lock", HOLDER.nonce, "next", term=1),
     session.StepDownRequest(1, "shop/lock"),
     session.RevokeRequest(1, "shop/lock", 1),
     session.GetRequest(1, "shop/lock"),

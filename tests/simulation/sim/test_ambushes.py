@@ -28,6 +28,6 @@ def test_ambush_at_each_step_violates_no_invariant() -> None:
 @pytest.mark.slow
 def test_checker_detects_a_late_grant_that_is_confirmed_under_an_earlier_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempts, "_may_confirm", lambda context, candidate: context.remaining_ms != 0)
-    # The grant needs running timers. A paused client's keepalive restarts them only at a node of an earlier release.
+    # The grant needs running timers. The keepalive of a client that was paused does not restart them (S4).
     monkeypatch.setattr(Session, "lapsed", lambda session, now_ms: {})
     assert any(result.violation.startswith("protection") for result in _runs())

@@ -182,7 +182,7 @@ def test_j1_record_outlasts(event: Callable[[Cluster], None]) -> None:
     assert ask(cluster, 1, start_s=LATER_S) == JobRecord(LATER_S, 1, result.succeeded_s)
 
 
-def test_f9_new_era_has_no_records_because_earlier_releases_would_carry_none() -> None:
+def test_f9_new_era_has_no_records() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(1_000))
     ask(cluster, SUCCEEDED)

@@ -40,7 +40,7 @@ def _superseded_grant(size: int) -> tuple[Cluster, Program, Program]:
     members = [cluster[number + 1] for number in range(size)]
     assert [(node.driver.epoch, node.holder()) for node in members] == [(2, "alice")] * (size - 1) + [(2, "bob")]
     cluster.loses = lambda source, target, message: last in (source, target)
-    # Nodes of earlier releases renew the lease, however long its client has been silent.
+    # Get past S4, by which the node would renew nothing for a client that was silent for so long.
     alice.link.session.heard_ms = cluster.now_ms
     return cluster, alice, bob
 

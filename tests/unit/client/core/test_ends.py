@@ -130,7 +130,7 @@ def test_r6_h35_client_sends_a_release_on_reconnect_if_its_cancellation_may_have
 def test_h23_lost_lease_is_not_released_at_a_node_that_has_answered_no_keepalive_yet(
     world: World, is_late: bool
 ) -> None:
-    """The client must not take that node for one of 0.1.0, because the release would skip the lock delay."""
+    """A release would skip the lock delay."""
     campaign = world.win("a")
     world.core.close("cut", world.now)
     world.core.open(world.now)

@@ -1,4 +1,4 @@
-"""Tests that nodes sanitize the text they relay, even if an older client or node did not."""
+"""Tests that nodes sanitize the text they relay, even if its sender did not."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def test_successor_name_in_release_is_sanitized(name: str, plain: str) -> None:
     assert [release.successor for release in sent.messages] == [plain]
 
 
-def test_candidate_name_is_sanitized_when_it_comes_from_an_older_node_version() -> None:
+def test_candidate_name_is_sanitized_when_it_comes_from_another_node() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(60_000, preference="Priority"))
     alice = holding(cluster)
@@ -45,7 +45,7 @@ def test_candidate_name_is_sanitized_when_it_comes_from_an_older_node_version() 
     assert [asked.successor for asked in alice.got(wire.StepDownRequested)] == ["bob\\nFORGED"]
 
 
-def test_holder_name_is_sanitized_when_it_comes_from_an_older_node_version() -> None:
+def test_holder_name_is_sanitized_when_it_comes_from_another_node() -> None:
     cluster = Cluster()
     ballot, value = Ballot(5, "2", 1), Value(1, Holder("a\nb", "c\x1bd", ALICE.nonce), 60_000)
     for member in "123":

@@ -26,7 +26,7 @@ def test_lease_declaration_in_old_format_is_decoded_with_default_values() -> Non
 
 
 def test_declaration_encoding_keeps_positions_of_existing_fields() -> None:
-    """New fields are appended, so an older node can still read the fields that it knows."""
+    """New fields are appended, so stored declarations keep their meaning."""
     spec = wire.Spec(1_000, 25, ("alice",), "Paused", ("billing",), ("uid-1",), "kubernetes", 600, 150, "Ordinal", 5)
     written = msgspec.msgpack.encode(spec)
     assert written[1 : len(BEFORE)] == BEFORE[1:]
@@ -56,13 +56,6 @@ def test_undecodable_declaration_pauses_lease_until_it_is_redeclared() -> None:
     alice.acquire(ALICE, duration_ms=1_000)
     cluster.run(100)
     assert alice.got(wire.Granted)[0].term == 1
-
-
-def test_messages_from_older_versions_are_decoded_despite_missing_fields() -> None:
-    granted = msgspec.msgpack.encode(["G", 1, NAME, ALICE.nonce, 7, 3_000, 2, 1])
-    assert msgspec.msgpack.decode(granted, type=wire.Granted) == wire.Granted(1, NAME, ALICE.nonce, 7, 3_000, 2, 1)
-    asked = msgspec.msgpack.encode(["acq", 1, 2, NAME, ["alice", "", ALICE.nonce], 0, True, 7])
-    assert msgspec.msgpack.decode(asked, type=wire.AcquireRequest) == wire.AcquireRequest(1, 2, NAME, ALICE, 0, True, 7)
 
 
 @pytest.mark.parametrize(
@@ -131,7 +124,7 @@ def test_grant_includes_declared_renew_deadline_and_retry_period() -> None:
     ],
     ids=["line end", "control characters"],
 )
-def test_identity_from_older_client_is_stored_without_control_characters(sent: Holder, stored: Holder) -> None:
+def test_identity_from_an_unchecked_client_is_stored_without_control_characters(sent: Holder, stored: Holder) -> None:
     cluster = Cluster()
     client = cluster[1].client()
     client.acquire(sent)

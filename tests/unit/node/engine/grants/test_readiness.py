@@ -131,13 +131,11 @@ def test_node_does_not_ask_holder_to_step_down_for_being_unready(cluster: Cluste
 
 
 def test_lease_is_granted_when_one_member_has_no_readiness_data(cluster: Cluster) -> None:
-    """Older versions neither receive readiness reports nor include readiness in their status."""
     cluster.loses = lambda source, target, message: isinstance(message, Ping) and target == "3"
     report(cluster, 1)
     assert not cluster[3].sessions.readiness.unready
     unready = ask(cluster, 1, at=1)
     assert unready.got(wire.Granted)
-    assert wire.NodeStatus(1, "n", "m", "c", 1, 1, "0.1.0", 1, 0.0, 0, 0, 3, 3, 1, True, ()).unready is None
 
 
 @pytest.mark.parametrize("pods", [("",), ("x" * 65,), ("u",) * (wire.UNREADY_MAX + 1)], ids=["empty", "long", "many"])

@@ -80,13 +80,6 @@ def test_refusals_of_endpoints_are_bounded_in_number_and_age() -> None:
     assert refusals.of_endpoints(NAME) == ()
 
 
-def test_client_of_level_5_decodes_details_with_the_refusal_of_an_endpoint() -> None:
-    fields = wire.Details.__struct_fields__
-    earlier = msgspec.defstruct("Earlier", fields[: fields.index("applicants") + 1], array_like=True, tag="DE")
-    answer = wire.Details(7, None, False, endpoint_refusals=(wire.EndpointRefusal("web", code="Malformed"),))
-    assert msgspec.msgpack.decode(msgspec.msgpack.encode(answer), type=earlier) == earlier(7, None, False, [], [])
-
-
 def test_details_need_a_majority() -> None:
     cluster = Cluster()
     cluster.crash(2)

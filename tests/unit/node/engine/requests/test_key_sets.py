@@ -27,7 +27,7 @@ def _dev(auto_sets: AutoSets = AutoSets.OF_JOBS) -> Cluster:
 
 def _ask(cluster: Cluster, message: Any, *, node: int = 1, principal: Principal = ADMIN) -> Client:
     client = cluster[node].client()
-    client.session = cluster[node].sessions.open(client, "caller", principal, level=wire.LEVEL)
+    client.session = cluster[node].sessions.open(client, "caller", principal)
     client.tell(message)
     return client
 
