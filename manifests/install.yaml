@@ -945,7 +945,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "e0cff1b081a615c4"}
+            - {name: ROLLOUT, value: "7f9466f48e7b5f74"}
           resources:
             limits:
               memory: 64Mi
@@ -1183,7 +1183,7 @@ metadata:
     # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "e0cff1b081a615c4"
+    leaderlease.dev/rollout: "7f9466f48e7b5f74"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -1293,8 +1293,6 @@ spec:
               valueFrom: {configMapKeyRef: {name: leaderlease-node-clusters, key: era, optional: true}}
             - name: LEADERLEASE_LONGEST_GRANT
               valueFrom: {configMapKeyRef: {name: leaderlease-node-clusters, key: longest-grant, optional: true}}
-            - name: LEADERLEASE_LOCKS_ENDED
-              valueFrom: {configMapKeyRef: {name: leaderlease-node-clusters, key: locks-ended, optional: true}}
           ports:
             - {name: client, containerPort: 7400}
             - {name: peer, containerPort: 7401}

@@ -124,10 +124,10 @@ def clock(error: int, doubt: int) -> Series:
     }
 
 
-def proposals(failed: str, committed: str, preempted: str = "") -> Series:
-    """Return one node's counters of proposals. A node of an earlier release lacks the last one."""
+def proposals(failed: str, committed: str, preempted: str = "0x120") -> Series:
+    """Return one node's counters of proposals."""
     counts = {"failed": failed, "committed": committed, "preempted": preempted}
-    return {named(f"proposals_{kind}_total", NODE): values for kind, values in counts.items() if values}
+    return {named(f"proposals_{kind}_total", NODE): values for kind, values in counts.items()}
 
 
 def disconnects(**counts: str) -> Series:

@@ -183,6 +183,12 @@ class Helm:
         assert found.returncode == 0, found.stderr
         return found.stdout
 
+    def manifest(self, api: ApiServer, name: str, namespace: str) -> str:
+        """Return the objects of a Helm release, as YAML."""
+        found = self._run("get", "manifest", name, "--namespace", namespace, "--kubeconfig", str(api.kubeconfig))
+        assert found.returncode == 0, found.stderr
+        return found.stdout
+
     def uninstall(self, api: ApiServer, name: str, namespace: str) -> None:
         """Uninstall a Helm release from an API server."""
         found = self._run("uninstall", name, "--namespace", namespace, "--kubeconfig", str(api.kubeconfig))

@@ -11,6 +11,7 @@ from typing import Any
 from support import messages as said
 from support.apiserver import ApiServer
 from support.program import Program, free_ports
+from support.releases import CURRENT, Code
 
 READS = ("get", "list", "watch")
 
@@ -19,7 +20,13 @@ class Replica(Program):
     """One operator process. It authenticates to the API server as ``user``, unless a kubeconfig is given."""
 
     def __init__(
-        self, api: ApiServer, home: Path, name: str, options: Sequence[str], kubeconfig: Path | None = None
+        self,
+        api: ApiServer,
+        home: Path,
+        name: str,
+        options: Sequence[str],
+        kubeconfig: Path | None = None,
+        code: Code = CURRENT,
     ) -> None:
         super().__init__(name, home / f"{name}.log")
         self.user = f"operator-{name}"
@@ -29,7 +36,7 @@ class Replica(Program):
             *(sys.executable, "-m", "leaderlease", "operator", "--identity", name, "--kubeconfig", str(kubeconfig)),
             *("--listen-http", f"127.0.0.1:{self._port}", *options),
         ]
-        self.launch(command, {**os.environ, "KUBECONFIG": ""})
+        self.launch(command, {**os.environ, "KUBECONFIG": "", "PYTHONPATH": str(code.package.parent)})
 
     def http(self, path: str) -> str:
         """Return the body of an HTTP GET, even for an error status, or an empty string if the request fails."""

@@ -175,7 +175,7 @@ spec:
             {{- . | nindent 12 }}
             {{- end }}
             # Written by the operator when a new era begins, because the majority of the disks is lost.
-            {{- range $key := list "era" "longest-grant" "locks-ended" }}
+            {{- range $key := list "era" "longest-grant" }}
             - name: LEADERLEASE_{{ $key | upper | replace "-" "_" }}
               valueFrom: {configMapKeyRef: {name: {{ include "leaderlease.node" $ }}-clusters, key: {{ $key }}, optional: true}}
             {{- end }}

@@ -23,6 +23,7 @@ from leaderlease.controller.pki.ca_bundle import CaBundle
 from leaderlease.controller.pki.expiry import Expiry
 from leaderlease.controller.pki.webhook_certificate import Certificate
 from leaderlease.controller.quorums.installation import Installation
+from leaderlease.controller.quorums.old_nodes import OldNodes
 from leaderlease.controller.reconcilers.lease import LeaseReconciler
 from leaderlease.controller.reconcilers.pod import PodReconciler, queue_pod
 from leaderlease.controller.reconcilers.quorum import QuorumReconciler
@@ -59,6 +60,7 @@ class Replica:
         self.tls = ClientTls(*settings.tls) if settings.tls is not None else None
         self.connections = Connections(settings, cache, queue, self.tls, listener=self)
         self.watchers = watchers = self.connections.watchers
+        self.old_nodes = OldNodes(settings.lease_quorum, cache, watchers)
 
         # Writing.
         self.leadership = leadership = Leadership(settings, watchers, Reporter(settings, api, cache), listener=self)

@@ -55,8 +55,6 @@ KUBE_VERSION = "1.37.0"
 SETTLE_TIMEOUT_S = 180.0
 COMMAND_TIMEOUT_S = 180.0
 READY_TIMEOUT_S = 120.0
-DNS_CACHE_S = 30
-"""The default of CoreDNS in Kubernetes, and of the test cluster."""
 POLL_S = 0.1
 DURATION_S = 15.0
 """The lease duration of the scenarios. It is long enough that a busy machine costs no lease."""
@@ -208,9 +206,7 @@ def values(chart: Path = CHART) -> dict[str, Any]:
     """Return the values that select the preloaded images. Everything else has the chart's defaults."""
     tag = TAG if chart == CHART else PREVIOUS_TAG
     images = {target: {"repository": name, "tag": tag} for target, name in IMAGES.items()}
-    # docs/upgrade.md asks for this before a rollback to a release before 0.3.0.
-    node = {} if chart == CHART else {"minReadySeconds": DNS_CACHE_S}
-    return {"images": {**images, "pullPolicy": "Never"}, "node": node}
+    return {"images": {**images, "pullPolicy": "Never"}}
 
 
 def install(chart: Path = CHART) -> None:
@@ -319,6 +315,15 @@ def quorum_condition(kind: str) -> str:
     """Return the status of a condition of the LeaderQuorum."""
     status = (get("leaderquorum", "default") or {}).get("status") or {}
     return next((str(c["status"]) for c in status.get("conditions") or () if c["type"] == kind), "")
+
+
+def until_nodes_run(version: str) -> None:
+    """Wait until the LeaderQuorum shows that all members run this version."""
+
+    def versions() -> set[str | None]:
+        return {member.get("version") for member in get("leaderquorum", "default")["status"].get("members", ())}
+
+    until(f"all members run {version}", lambda: versions() == {version})
 
 
 def quorum_healthy() -> int:

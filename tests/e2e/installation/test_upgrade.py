@@ -1,4 +1,4 @@
-"""Upgrades from each earlier version to the current version, and rolls the upgrade back.
+"""Upgrades from the last release to the current version, and rolls the upgrade back.
 
 The earlier chart and images are built from that release's commit. Every pod is labeled with its chart version, so every
 pod is replaced.
@@ -16,7 +16,7 @@ from e2e.harness import kube
 from e2e.harness.journal import Line
 from e2e.harness.kube import App, Deploy
 from e2e.harness.reigns import boottime_ms
-from support.releases import RELEASES, Release, unpack
+from support.releases import RELEASES, unpack
 
 PARTS_MIN = 5
 """The minimum number of node and operator pods."""
@@ -45,19 +45,10 @@ def schemas(definition: Any) -> dict[str, Any]:
     return {version["name"]: version["schema"] for version in definition["spec"]["versions"]}
 
 
-@pytest.fixture(scope="module", params=RELEASES, ids=str)
-def release(request: pytest.FixtureRequest) -> Release:
-    """Parametrize a test with each earlier released version."""
-    return request.param
-
-
 @pytest.fixture(scope="module")
-def previous(installed: None, release: Release) -> Iterator[Chart]:
-    """Install an earlier version, and restore the current version at teardown.
-
-    The earlier version needs new disks, because other scenarios leave data in a newer storage format.
-    """
-    source = unpack(release).root
+def previous(installed: None) -> Iterator[Chart]:
+    """Install the last release on new disks, and restore the current version at teardown."""
+    source = unpack(RELEASES[-1]).root
     package = source / "charts" / "leaderlease"
     kube.build_images(source, kube.PREVIOUS_TAG)
     kube.remove_everything()
@@ -71,7 +62,7 @@ def previous(installed: None, release: Release) -> Iterator[Chart]:
         kube.settle()
 
 
-def test_leader_keeps_lease_during_upgrade_and_rollback(release: Release, previous: Chart, deploy: Deploy) -> None:
+def test_leader_keeps_lease_during_upgrade_and_rollback(previous: Chart, deploy: Deploy) -> None:
     """The upgrade and the rollback each replace every node and operator pod."""
     present, before = chart(kube.CHART), kube.current_revision()
     assert present.version != previous.version

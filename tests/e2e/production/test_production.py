@@ -15,9 +15,9 @@ from e2e.harness.reigns import boottime_ms
 from e2e.harness.work import IMAGE
 from leaderlease import __version__
 from leaderlease.storage import opening
-from support.documented import shown, type_in
+from support.documented import kubernetes_command, type_in
 from support.helm import PRODUCTION
-from support.releases import RELEASES, V0_10_0, Release, unpack
+from support.releases import RELEASES, unpack
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.xdist_group("production")]
 
@@ -32,14 +32,14 @@ while not json.load(urllib.request.urlopen("http://localhost:4040/"))["is_leader
 """
 
 
-@pytest.fixture(params=[V0_10_0, RELEASES[-1]], ids=str)
-def earlier(request: pytest.FixtureRequest) -> Release:
-    source = unpack(request.param).root
+@pytest.fixture
+def earlier() -> None:
+    """An installation of the last release with its default values."""
+    source = unpack(RELEASES[-1]).root
     kube.build_images(source, kube.PREVIOUS_TAG)
     kube.remove_everything()
     kube.install(source / "charts" / "leaderlease")
     kube.settle()
-    return request.param
 
 
 @pytest.fixture
@@ -74,15 +74,6 @@ def secrets() -> dict[str, Any]:
     return {one["metadata"]["uid"]: one["data"] for one in found}
 
 
-def until_nodes_run(version: str) -> None:
-    """Wait until the LeaderQuorum shows that all members run this version."""
-
-    def versions() -> set[str | None]:
-        return {member.get("version") for member in kube.get("leaderquorum", "default")["status"].get("members", ())}
-
-    kube.until(f"all members run {version}", lambda: versions() == {version})
-
-
 def try_pod() -> str:
     """Return a labelled pod as the API server would create it, or else the error."""
     options = ("--image=none", f"--labels={LABEL}=app", "--dry-run=server", "-o", "json")
@@ -94,13 +85,12 @@ def refused_kinds(space: str) -> set[str]:
     return {one["involvedObject"]["kind"] for one in events if "inject.leaderlease.dev" in one["message"]}
 
 
-def test_upgrade_from_the_defaults_keeps_the_leader_and_all_secrets(earlier: Release, deploy: Deploy) -> None:
+def test_upgrade_from_the_defaults_keeps_the_leader_and_all_secrets(earlier: None, deploy: Deploy) -> None:
     app = deploy()
     before, leader, began = secrets(), app.leader(), boottime_ms()
     assert len(before) == 5
-    first, second = shown("upgrade.md", "values-production.yaml").splitlines()
-    for step in (first, second) if earlier == V0_10_0 else (second,):
-        type_in(f"{step} --set images.agent.tag={kube.TAG},images.operator.tag={kube.TAG},node.minReadySeconds=5")
+    step = kubernetes_command("upgrade.md", "values-production.yaml")
+    type_in(f"{step} --set images.agent.tag={kube.TAG},images.operator.tag={kube.TAG}")
     kube.settle()
     assert secrets() == before
     assert kube.get(*WEBHOOKS)["webhooks"][0]["failurePolicy"] == "Fail"
@@ -113,7 +103,7 @@ def test_upgrade_from_the_defaults_keeps_the_leader_and_all_secrets(earlier: Rel
 def test_upgrade_from_earlier_production_values_and_its_rollback_keep_the_leader(
     earlier_production: None, deploy: Deploy
 ) -> None:
-    until_nodes_run(RELEASES[-1].reported_version)
+    kube.until_nodes_run(RELEASES[-1].reported_version)
     app = deploy()
     before, leader, began = secrets(), app.leader(), boottime_ms()
 
@@ -131,11 +121,11 @@ def test_upgrade_from_earlier_production_values_and_its_rollback_keep_the_leader
     earlier_classes, revision = classes(), kube.current_revision()
     kube.helm("upgrade", kube.RELEASE, str(kube.CHART), "-f", str(PRODUCTION), "-f", "-", given=kube.values())
     assert classes() == {"system-cluster-critical"}
-    until_nodes_run(__version__)
+    kube.until_nodes_run(__version__)
     assert_leader_stays()
     kube.roll_back(revision)
     assert classes() == earlier_classes
-    until_nodes_run(RELEASES[-1].reported_version)
+    kube.until_nodes_run(RELEASES[-1].reported_version)
     assert secrets() == before
     assert_leader_stays()
 

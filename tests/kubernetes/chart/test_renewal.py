@@ -255,11 +255,18 @@ def test_reinstall_reuses_ca_written_by_cronjob(site: Site, api: ApiServer) -> N
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_rollback_to_earlier_chart_keeps_renewed_certificates(
-    site: Site, webhook: tuple[str, bytes], release: Release
-) -> None:
-    earlier = unpack(release).root / "charts" / "leaderlease"
+@pytest.mark.parametrize("release", RELEASES[:-1], ids=str)
+def test_upgrade_from_any_chart_keeps_its_certificates(site: Site, release: Release) -> None:
+    site.upgrade(chart=unpack(release).root / "charts" / "leaderlease")
+    first = site.data()
+    site.upgrade("--reuse-values")
+    assert said.NOTHING_TO_DO in site.run_job()
+    assert site.data() == first
+
+
+@pytest.mark.slow
+def test_rollback_to_earlier_chart_keeps_renewed_certificates(site: Site, webhook: tuple[str, bytes]) -> None:
+    earlier = unpack(RELEASES[-1]).root / "charts" / "leaderlease"
     site.upgrade(chart=earlier)
     first = site.data()
     site.upgrade("--reuse-values")

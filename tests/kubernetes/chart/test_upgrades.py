@@ -2,13 +2,16 @@
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from leaderlease.wire.session.handshake import RELEASE_MIN
 from support.apiserver import ApiError, ApiServer
 from support.helm import CHART, NAMESPACE, Helm, kubectl, pick, read
+from support.releases import RELEASES, Release, unpack
 from support.tables import first_in_ci
 
 NAME = "kept"
@@ -81,6 +84,59 @@ def test_upgrade_leaves_resizing_to_the_operator(helm: Helm, api: ApiServer) -> 
     helm.upgrade(api, NAME, NAMESPACE, {**VALUES, "node": {"replicas": 1}})
     assert get("statefulset", "node")["spec"] == before
     assert yaml.safe_load(get("configmap", "operator")["data"]["quorum.yaml"])["spec"]["replicas"] == 1
+
+
+@pytest.mark.usefixtures("release")
+@pytest.mark.parametrize(
+    ("members", "strategy", "is_accepted"),
+    [
+        (["0.12.0 Healthy", "0.13.0 Healthy", "0.13.0 Healthy"], "RollingUpdate", False),
+        (["0.1.0 Unknown", "0.9.0 Unknown", "0.14.0 Unknown"], "RollingUpdate", False),
+        (["0.12.0 Healthy"] * 3, "OnDelete", True),
+        (["0.12.0 Unreachable", "0.13.0 Healthy", "0.100.0 Healthy"], "RollingUpdate", True),
+        (["0.13.0rc1 Healthy", "build-0.1 Healthy", "2027.01.05 Healthy", " Healthy"], "RollingUpdate", True),
+    ],
+    ids=["one runs", "outage", "all at once", "one is dead", "other versions"],
+)
+def test_upgrade_from_a_release_that_is_too_old_is_rejected(
+    helm: Helm, api: ApiServer, members: list[str], strategy: str, is_accepted: bool
+) -> None:
+    def set_members(found: list[dict[str, str]]) -> None:
+        patch = json.dumps({"status": {"members": found}})
+        kubectl(api, "patch", "leaderquorum", NAME, "--subresource=status", "--type=merge", "-p", patch)
+
+    pairs = enumerate(one.split(" ") for one in members)
+    set_members([{"name": f"node-{n}", "version": version, "health": health} for n, (version, health) in pairs])
+    where = ("--namespace", NAMESPACE, "--kubeconfig", str(api.kubeconfig), "--dry-run=server")
+    values = {**VALUES, "node": {"updateStrategy": {"type": strategy}}}
+    found = helm.run("upgrade", NAME, str(CHART), *where, values=values)
+    set_members([])
+    assert (found.returncode == 0) == is_accepted, found.stderr
+    told = (f"node-0 runs {members[0].split()[0]}", f"works only with {RELEASE_MIN} or later", "OnDelete")
+    assert is_accepted or all(one in found.stderr for one in told), found.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("first", [RELEASES[0], RELEASES[-1]], ids=str)
+def test_values_that_were_reused_through_every_release_give_the_same_objects_as_a_new_installation(
+    helm: Helm, api: ApiServer, first: Release
+) -> None:
+    """Helm stores the reused values again, so the defaults of the first chart outlive all upgrades."""
+    name = f"since-{first.name.replace('.', '-')}"
+    values = {**VALUES, "quorum": {"name": name}, "tls": {"mode": "job"}}
+    where = ("--namespace", name, "--kubeconfig", str(api.kubeconfig))
+
+    def upgrade(chart: Path, option: str, given: dict[str, Any]) -> Any:
+        done = helm.run("upgrade", "--install", name, str(chart), *where, "--create-namespace", option, values=given)
+        assert done.returncode == 0, done.stderr
+        # The name of the Job changes with every revision.
+        return [one for one in read(helm.manifest(api, name, name)) if one["kind"] != "Job"]
+
+    oldest, *later = (unpack(one).root / "charts" / "leaderlease" for one in RELEASES[RELEASES.index(first) :])
+    upgrade(oldest, "--reset-values", values)
+    for chart in later:
+        upgrade(chart, "--reuse-values", {})
+    assert upgrade(CHART, "--reuse-values", {}) == upgrade(CHART, "--reset-values", values)
 
 
 @pytest.mark.slow

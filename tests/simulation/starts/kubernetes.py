@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from leaderlease.controller.quorums.record import (
     KEY_CLUSTERS,
     KEY_ERA,
-    KEY_LOCKS_ENDED,
     KEY_LONGEST,
     PodReport,
     Record,
@@ -58,7 +57,6 @@ def pod_started(world: World, host: Host) -> Host:
     host = host.with_settings(
         era=int(data.get(KEY_ERA, 0)),
         longest_grant_s=float(data.get(KEY_LONGEST, GRANT_S)),
-        locks_ended=data.get(KEY_LOCKS_ENDED) == "true",
     )
     return started(host.with_facts(listed=_listed(world.kubernetes)))
 

@@ -176,9 +176,8 @@ class QuorumView(msgspec.Struct, frozen=True):
         awaits_era: Whether no node serves, and one of them waits to begin an era.
         era: The recovery counter, which increases each time a cluster is abandoned.
         floor: The exclusive lower bound for new terms, which is increased by compaction.
-        knows_ready: Whether the nodes give unready pods the lowest priority in elections. Older versions do not.
         locks_wait: Whether permanent locks are blocked until the current era is confirmed.
-        longest_grant_ms: The longest grant duration that the node has seen in any declaration. Older versions report 0.
+        longest_grant_ms: The longest grant duration that the node has seen in any declaration.
         tolerance: The reasons for ``healthy`` and ``can_lose``.
     """
 
@@ -195,7 +194,6 @@ class QuorumView(msgspec.Struct, frozen=True):
     strangers: tuple[tuple[str, str], ...] = ()
     is_lost: bool = False
     awaits_era: bool = False
-    knows_ready: bool = False
     era: int = 0
     floor: int = 0
     learners: tuple[Learner, ...] = ()
@@ -263,7 +261,6 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
         ballot_highest=status.ballot_highest,
         members=tuple(sorted([me, *others], key=lambda one: one.name)),
         strangers=before.strangers,
-        knows_ready=status.unready is not None,
         era=status.era,
         locks_wait=status.locks_wait,
         longest_grant_ms=max(before.longest_grant_ms, status.longest_grant_ms),

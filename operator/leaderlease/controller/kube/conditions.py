@@ -43,7 +43,7 @@ class ConditionType(StrEnum):
     MEMBERSHIP_SETTLED = "MembershipSettled"
     UNKNOWN_MEMBER = "UnknownMember"
     ACCEPTOR_AMNESIA = "AcceptorAmnesia"
-    """The former name of ``UnknownMember``, still published for backward compatibility."""
+    """The former name of ``UnknownMember``. It is read from a stored status, and then removed."""
     SPREAD = "Spread"
     NODES_UPDATED = "NodesUpdated"
     NODE_FAILING = "NodeFailing"

@@ -26,6 +26,7 @@ from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.conditions import Reason
 from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
+from leaderlease.controller.kube.quorum_status import quorum_status
 from leaderlease.controller.kube.resource import LEADER_QUORUM, POD, STATEFUL_SET, Json
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.specs import quorum_spec
@@ -44,6 +45,7 @@ from leaderlease.controller.quorums.nodes import (
     pod_selector,
     without_scale_owners,
 )
+from leaderlease.controller.quorums.old_nodes import too_old
 from leaderlease.controller.quorums.rebalance import is_calm
 from leaderlease.controller.quorums.rebalancer import Rebalancer
 from leaderlease.controller.quorums.recoverer import Recoverer
@@ -201,7 +203,8 @@ class Installation:
     async def _next_restart(self, nodes: NodeSet | None, watcher: QuorumWatcher | None, view: QuorumView) -> Restart:
         if nodes is None:
             return Restart()
-        restart = next_restart(nodes, view, time.time())
+        old = too_old(quorum_status(self.cache.get(LEADER_QUORUM, "", self._quorum)))
+        restart = next_restart(nodes, view, time.time(), old)
         if restart.pod is not None and not restart.is_free and watcher is not None:
             restart = confirm_restart(restart.pod, nodes, view, await watcher.statuses(), time.time())
         if restart.pod is not None and restart.pod.uid == self._evicted_uid:

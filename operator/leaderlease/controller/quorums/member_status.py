@@ -9,6 +9,7 @@ from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.quorum_status import MemberStatus, QuorumStatus
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.quorums.nodes import NodeSet
+from leaderlease.controller.quorums.old_nodes import version_of
 from leaderlease.controller.quorums.resize import pods_needed
 
 
@@ -29,7 +30,7 @@ def member_entries(
             uid=member.uid,
             health="Unknown" if member.name in impaired else member.health,
             role="Leaving" if is_leaving else "Member",
-            version=member.version,
+            version=version_of(member, view, old),
             incarnation=member.incarnation or None,
         )
     for learner in view.learners:

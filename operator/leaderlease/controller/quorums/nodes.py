@@ -15,7 +15,7 @@
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -217,13 +217,14 @@ def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
     )
 
 
-def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
+def next_restart(nodes: NodeSet, view: QuorumView, now_s: float, too_old: Collection[str] = ()) -> Restart:
     """Choose the next pod to restart in a rolling update, or return the reason for waiting.
 
     Args:
         nodes: The StatefulSet and its pods.
         view: The observed quorum state.
         now_s: The current Unix time.
+        too_old: The members that the updated nodes refuse for their release. They restart first.
     """
     if not nodes.old:
         return Restart()
@@ -247,7 +248,7 @@ def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
             return Restart(why=why_not_ready(pod))
         if pod.ready_s and pod not in nodes.old and now_s < pod.ready_s + nodes.steady_s:
             return Restart(why=f"{pod.name} has not been ready for {nodes.steady_s} s yet")
-    pod = nodes.old[-1]
+    pod = max(nodes.old, key=lambda one: (one.name in too_old, one.ordinal))
     if nodes.replicas > 1 and len(healthy - {pod.name}) <= view.total // 2:
         return Restart(why=f"without {pod.name}, the quorum would lose its majority", is_stuck=True)
     return Restart(pod)

@@ -32,6 +32,7 @@ from leaderlease.controller.kube.resource import LEADER_QUORUM, Json
 from leaderlease.controller.kube.specs import QuorumSpec
 from leaderlease.controller.quorums.member_status import member_entries, member_events
 from leaderlease.controller.quorums.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
+from leaderlease.controller.quorums.old_nodes import describe, too_old, why_held_back
 from leaderlease.controller.quorums.recovery import (
     ANNOTATION_GIVE_UP,
     ANNOTATION_LOCKS_ENDED,
@@ -77,12 +78,13 @@ def plan_quorum(
     name = body["metadata"]["name"]
     available = _available(view, old, name, recovery)
     progress = _RECOVERY_PROGRESS.get(available.reason) or _describe_replacements(view) or progress
-    tolerated, of_pods = _pods(nodes, restart, view, old)
+    fields = _member_fields(spec, view, nodes, old, now)
+    tolerated, of_pods = _pods(nodes, restart, view, replace(old, members=fields.members))
     problems = [*_failing(nodes, old), *_impaired(view), *_locks_waiting(view, old, name, recovery), *problems]
     conditions = [available, _settled_condition(spec, view, nodes, progress), *of_pods, *_refused(old, recovery)]
     generation = body["metadata"].get("generation", 1)
     status = replace(
-        _member_fields(spec, view, nodes, old, now),
+        fields,
         observed_generation=generation,
         failures_tolerated=tolerated,
         progress=progress,
@@ -110,7 +112,7 @@ def _change_events(body: Json, old: QuorumStatus, status: QuorumStatus, now: str
         yield post("QuorumLost", after, key=f"{_transition_key(before)}.lost")
     elif before.reason not in ("", Reason.STARTING) and before.status != TRUE and after.status == TRUE:
         yield post("QuorumRestored", after, key=f"{_transition_key(before)}.restored", kind="Normal")
-    before, after = old.condition(ConditionType.ACCEPTOR_AMNESIA), status.condition(ConditionType.UNKNOWN_MEMBER)
+    before, after = old.condition(_unknown_member_type(old)), status.condition(ConditionType.UNKNOWN_MEMBER)
     if before.status != TRUE and after.status == TRUE:
         yield post("MemberLost", after, key=f"{_transition_key(before)}.member")
     yield from map(Post, member_events(body, old, status, now))
@@ -209,20 +211,31 @@ def _pods(
 ) -> tuple[int | None, list[Condition]]:
     """Return ``failuresTolerated`` and the conditions that are derived from the quorum's pods.
 
-    Without a majority, the Spread and NodesUpdated conditions keep their previous values.
+    Without a majority, the Spread and NodesUpdated conditions keep their previous values, unless the cause is the
+    release of the nodes.
     """
     unknown = _unknown_member(view, nodes)
-    if nodes is None and (before := old.kept(ConditionType.ACCEPTOR_AMNESIA)) and before.reason == Reason.DISK_LOST:
-        unknown = before
-    members = [replace(unknown, type=kind) for kind in (ConditionType.UNKNOWN_MEMBER, ConditionType.ACCEPTOR_AMNESIA)]
+    if nodes is None and (before := old.kept(_unknown_member_type(old))) and before.reason == Reason.DISK_LOST:
+        unknown = replace(before, type=ConditionType.UNKNOWN_MEMBER)
     if nodes is None or not view.is_available:
         tolerated = old.failures_tolerated if view.is_available or old.failures_tolerated is None else 0
-        return tolerated, [*members, *_kept(old, ConditionType.SPREAD, ConditionType.NODES_UPDATED)]
-    conditions = [*members, _spread(nodes)]
+        updated = _kept(old, ConditionType.NODES_UPDATED)
+        if updated and (why := why_held_back(old, view)):
+            updated = [Condition(ConditionType.NODES_UPDATED, FALSE, Reason.WAITING, why)]
+        return tolerated, [unknown, *_kept(old, ConditionType.SPREAD), *updated]
+    conditions = [unknown, _spread(nodes)]
     if nodes.update_from is not None:
         was_updating = old.condition(ConditionType.NODES_UPDATED).status == FALSE
+        if restart.why and (versions := too_old(old)):
+            restart = replace(restart, why=f"{restart.why}; {describe(versions)}")
         conditions.append(_updated(nodes, restart, was_updating=was_updating))
     return failures_tolerated(nodes, view), conditions
+
+
+def _unknown_member_type(old: QuorumStatus) -> ConditionType:
+    """Return the name under which a stored status has the condition UnknownMember."""
+    is_former = not old.condition(ConditionType.UNKNOWN_MEMBER)
+    return ConditionType.ACCEPTOR_AMNESIA if is_former else ConditionType.UNKNOWN_MEMBER
 
 
 def _kept(old: QuorumStatus, *kinds: ConditionType) -> list[Condition]:

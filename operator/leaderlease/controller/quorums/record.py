@@ -6,8 +6,8 @@ The record survives an uninstall. An era is one generation of the cluster, and e
   contains it.
 - The recorded longest grant duration never decreases. A holder may keep working for the duration that it was granted,
   even if its LeaderLease has since changed.
-- The nodes read part of the record from a ConfigMap. Older operator releases maintain only that ConfigMap, so its
-  values are merged into the record.
+- The nodes read part of the record from a ConfigMap. The first releases stored only that ConfigMap, so its values are
+  merged into the record.
 """
 
 from collections import Counter
@@ -25,7 +25,7 @@ KEY_ERA: Final = "era"
 KEY_LONGEST: Final = "longest-grant"
 KEY_LOCKS_ENDED: Final = "locks-ended"
 KEY_RESTART: Final = "restart"
-"""The ConfigMap key under which older releases list the pods that must restart."""
+"""Two ConfigMap keys that only earlier releases wrote. The operator removes them."""
 ERAS_SEARCHED_MAX: Final = 1_000
 """Maximum number of eras searched for a UUID. An era's UUID is a hash, so its number is found by brute force."""
 
@@ -187,11 +187,6 @@ def _with_members(record: Record, site: Site) -> Record:
     elif latest is not None and (latest.epoch >= epoch or _voting_era(site) == record.founded):
         members = [(one.name, one.uuid) for one in latest.members]
         epoch = latest.epoch
-    elif latest is None and _voting_era(site) == record.founded:
-        # Nodes of earlier releases do not report their configuration.
-        present = {pod.name for pod in site.pods}
-        kept = {name: identity for name, identity in members if name in present or len(present) < site.size}
-        members = list((kept | {one.name: one.member for one in answers if one.state == VOTING}).items())
     hosts = {one.identity: one.host for one in record.members}
     hosts |= {pod.standing.member: pod.host for pod in site.pods if pod.standing is not None}
     of_pods = {pod.name: pod.host for pod in site.pods}
@@ -242,23 +237,20 @@ def era_among(origin: str, clusters: Iterable[str]) -> int:
     return found
 
 
-def node_settings(record: Record, site: Site, *, is_confirmed: bool) -> dict[str, str]:
+def node_settings(record: Record, site: Site) -> dict[str, str]:
     """Return the ConfigMap data that passes the cluster record to the nodes.
 
     The data lists the clusters that have already been bootstrapped. If an administrator removes an entry from this
     list, the entry is not added back while the quorum is unavailable.
     """
-    data = {key: value for key, value in site.data.items() if key != KEY_RESTART}
+    data = {key: value for key, value in site.data.items() if key not in (KEY_LOCKS_ENDED, KEY_RESTART)}
     if record.founded > NO_ERA and (KEY_CLUSTERS not in data or works(record, site)):
-        # Operators of earlier releases treat the last entry as the current cluster.
-        present = cluster_of(site.origin, record.founded)
-        earlier = dict.fromkeys(one for one in (site.origin, *data.get(KEY_CLUSTERS, "").split()) if one != present)
-        data[KEY_CLUSTERS] = "".join(f"{one}\n" for one in (*earlier, present))
+        clusters = (site.origin, *data.get(KEY_CLUSTERS, "").split(), cluster_of(site.origin, record.founded))
+        data[KEY_CLUSTERS] = "".join(f"{one}\n" for one in dict.fromkeys(clusters))
     if record.has_begun and record.longest_grant_ms:
         data[KEY_LONGEST] = f"{record.longest_grant_ms / 1_000:.3f}".rstrip("0").rstrip(".")
     if record.era or KEY_ERA in data:
-        # Nodes of earlier releases need the era to recognize their disks, and the confirmation to leave an era.
-        data |= {KEY_ERA: str(record.era), KEY_LOCKS_ENDED: str(is_confirmed and record.is_founding).lower()}
+        data[KEY_ERA] = str(record.era)
     return data
 
 

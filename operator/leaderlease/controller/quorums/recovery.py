@@ -108,8 +108,7 @@ def plan_recovery(stored: Record | None, site: Site) -> Plan:
     if _is_reinstalled_blank(record, site) and not (unready_hosts := _unready_hosts(record, site)):
         record = _begin_era(record, site)
     record = _permit(_retry_vetoed(record, site), site)
-    confirms = _confirmed(record, site)
-    data = node_settings(record, site, is_confirmed=confirms is not None)
+    data = node_settings(record, site)
     command = annotate_command(site.quorum, ANNOTATION_GIVE_UP, fresh_value(record, site.origin))
     verdict = next((one for one in record.verdicts if one.value == _give_up_value(site)), None)
     plan = Plan(record=record, verdict=verdict, unready_hosts=unready_hosts, command=command)
@@ -122,7 +121,7 @@ def plan_recovery(stored: Record | None, site: Site) -> Plan:
         data=data,
         restart=tuple(pod for pod in site.pods if _must_restart(record, site, pod)),
         permit=Permit(record.era, identities) if record.is_permitted else None,
-        confirms=confirms,
+        confirms=_confirmed(record, site),
         reason=reason,
         message=message,
     )

@@ -127,7 +127,7 @@ def test_initial_quorum_status_lists_members_counts_and_conditions() -> None:
     assert conditions(status) == {
         "Available": ("True", "MajorityAnswers"),
         "MembershipSettled": ("True", "AsWanted"),
-        **dict.fromkeys(("UnknownMember", "AcceptorAmnesia"), ("False", "NoneSeen")),
+        "UnknownMember": ("False", "NoneSeen"),
     }
     busier = msgspec.structs.replace(WELL, ballot_highest=99)
     assert plan_quorum(body(status), SPEC, busier, LATER) == []

@@ -5,12 +5,14 @@ from typing import Any, cast
 
 import pytest
 
+from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.injection.parameters import read_parameters
-from leaderlease.controller.injection.targets import Targets
+from leaderlease.controller.injection.targets import NotReady, Targets
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.lists import Lists
 from leaderlease.controller.kube.queue import Queue
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM
+from leaderlease.controller.quorums.old_nodes import OldNodes
 from leaderlease.errors import ConfigError
 from leaderlease.wire.session import Spec
 from support.controller import Listener, empty_cache
@@ -34,10 +36,10 @@ def targets() -> Targets:
         put(cache, LEADER_QUORUM, quorum, labels={"leaderlease.dev/operator": namespace})
         put(cache, LEADER_LEASE, f"of-{quorum}", "shop", quorum=quorum)
     settings = SimpleNamespace(namespace="first", watch_namespaces=(), lease_quorum="default")
-    watchers = {"default": SimpleNamespace(member_endpoints=("a:7400",), declared=None)}
+    watchers = {"default": SimpleNamespace(member_endpoints=("a:7400",), declared=None, view=QuorumView())}
     lists = Lists(settings, cast(Any, None), cache, Queue(), Listener())
     lists.synced.set()
-    return Targets(settings, cache, watchers, lists)
+    return Targets(settings, cache, watchers, lists, OldNodes(settings.lease_quorum, cache, watchers))
 
 
 def find(targets: Targets, label: str, **annotations: str) -> Any:
@@ -53,6 +55,14 @@ def test_webhook_skips_pods_of_another_installation(targets: Targets) -> None:
     assert find(targets, "of-other") is None
     assert find(targets, "not-there-yet", quorum="other") is None
     assert find(targets, "not-there-yet").missing == ("not-there-yet",)
+
+
+def test_webhook_injects_nothing_while_the_nodes_are_too_old_for_its_sidecar(targets: Targets) -> None:
+    metadata = {"name": "default", "uid": "uid", "resourceVersion": "1000"}
+    status = {"members": [{"name": "node-0", "version": "0.12.0"}]}
+    targets.cache.put(LEADER_QUORUM, {"metadata": metadata, "spec": {}, "status": status})
+    with pytest.raises(NotReady, match=r"0\.12\.0"):
+        find(targets, "of-default")
 
 
 def test_pod_in_the_operators_namespace_may_ask_for_any_lease_but_the_operators(targets: Targets) -> None:

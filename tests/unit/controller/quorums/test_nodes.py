@@ -288,11 +288,20 @@ def test_single_lost_disk_is_reported() -> None:
     quorum.check(view(), WHOLE)
     seen = nodes(node(0, "new", is_disk_lost=True, **DOWN), node(1, "new"), node(2, "new"))
     assert quorum.check(view("node-0"), seen) == ["MemberLost", "status"]
-    assert quorum.condition("UnknownMember") == quorum.condition("AcceptorAmnesia") == ("True", "DiskLost")
+    assert quorum.condition("UnknownMember") == ("True", "DiskLost")
     assert quorum.check(view("node-0"), None) == [], "a replica that has not read the pods keeps the condition"
     assert "Delete its claim" in find(quorum.body["status"], "UnknownMember")["message"]
     quorum.check(view("node-0", "node-1"), seen)
     assert "delete no claim" in find(quorum.body["status"], "UnknownMember")["message"]
+
+
+def test_lost_disk_that_is_stored_under_the_former_name_of_the_condition_is_kept_without_a_second_event() -> None:
+    quorum = Quorum()
+    quorum.check(view("node-0"), nodes(node(0, "new", is_disk_lost=True, **DOWN), node(1, "new"), node(2, "new")))
+    find(quorum.body["status"], "UnknownMember")["type"] = "AcceptorAmnesia"
+    assert quorum.check(view("node-0"), None) == ["status"]
+    assert quorum.condition("UnknownMember") == ("True", "DiskLost")
+    assert not find(quorum.body["status"], "AcceptorAmnesia")
 
 
 def test_status_reports_pod_placement_and_update_progress() -> None:

@@ -120,7 +120,7 @@ def test_suggested_command_recovers_the_quorum_after_two_disks_are_lost() -> Non
     assert f"kubectl annotate --overwrite leaderquorum default leaderlease.dev/give-up={UID} " in lost.message
     accepted = settle(lost.record, two_lost(), give_up=UID)
     assert (accepted.restart, accepted.reason, accepted.refusal) == (two_lost(), "NewEra", "")
-    assert accepted.data == {"clusters": f"{UID}\n", "era": "1", "longest-grant": "60", "locks-ended": "false"}
+    assert accepted.data == {"clusters": f"{UID}\n", "era": "1", "longest-grant": "60"}
     permitted = settle(accepted.record, blanks(1, disk="next"), give_up=UID)
     assert (permitted.restart, permitted.permit) == ((), Permit(1, tuple(f"next {name}" for name in NAMES)))
     founded = settle(permitted.record, voters(1, disk="next"), give_up=UID, data=accepted.data)
@@ -310,7 +310,7 @@ def test_recovery_state_written_by_an_older_operator_is_migrated() -> None:
     plan = settle(None, blanks(1), data=data, give_up=UID, locks_ended="true")
     assert (plan.era, plan.permit, plan.reason, plan.refusal) == (1, None, "DisksLost", "")
     after = settle(plan.record, blanks(1), data=data, give_up=cluster_of(UID, 1), locks_ended="true")
-    assert (after.confirms, after.data) == (None, {**data, "era": "2", "locks-ended": "false"})
+    assert (after.confirms, after.data) == (None, {"clusters": data["clusters"], "era": "2", "longest-grant": "90.5"})
 
 
 def test_recovery_started_by_older_operator_is_completed() -> None:
@@ -331,11 +331,6 @@ def test_quorum_reinstalled_with_older_version_keeps_running() -> None:
     plan = settle(running(2), voters(disk="new"), installation="second", data=data)
     assert plan.data == {**data, "longest-grant": "60"}
     assert settle(plan.record, SILENT, installation="second", give_up=UID).era == 3
-
-
-def test_operator_records_the_hosts_of_nodes_that_run_an_older_version() -> None:
-    old = tuple(saying(one, configuration=None, is_inferred=True) for one in voters())
-    assert settle(None, old).record.members == running().members
 
 
 def test_recorded_maximum_lease_duration_never_decreases() -> None:
@@ -364,21 +359,19 @@ def test_annotation_that_unblocks_permanent_locks_applies_only_to_the_latest_rec
 def test_permanent_locks_must_be_unblocked_again_after_each_recovery(value: str) -> None:
     confirmed = settle(running(1), voters(1), locks_ended=value)
     plan = settle(confirmed.record, two_lost(1), locks_ended=value, give_up=cluster_of(UID, 1))
-    assert plan.data is not None
-    assert (plan.era, plan.confirms, plan.data["locks-ended"]) == (2, None, "false")
+    assert (plan.era, plan.confirms) == (2, None)
 
 
 def test_annotation_that_unblocks_permanent_locks_can_be_set_before_or_after_recovery_starts() -> None:
     """The annotation states that all former lock holders have stopped.
 
-    Here its value is ``true`` instead of a recovery counter. Older nodes read the setting from the ConfigMap.
+    Here its value is ``true`` instead of a recovery counter.
     """
     before = settle(running(), two_lost(), locks_ended="true").record
     after = settle(running(), two_lost(), give_up=UID).record
     for record in (before, running(), after):
         plan = settle(record, two_lost(), locks_ended="true", give_up=UID)
-        assert plan.data is not None
-        assert (plan.confirms, plan.data["locks-ended"]) == (1, "true")
+        assert plan.confirms == 1
 
 
 def test_annotation_left_over_from_an_earlier_outage_does_not_unblock_permanent_locks() -> None:
