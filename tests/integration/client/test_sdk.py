@@ -362,3 +362,14 @@ def test_endpoints_default_to_environment_variable_then_localhost(monkeypatch: p
     assert [str(e) for e in parse_endpoints(None)] == ["x:1", "y:2"]
     monkeypatch.delenv("LEADERLEASE_ENDPOINTS")
     assert [str(e) for e in parse_endpoints(None)] == ["127.0.0.1:7400"]
+
+
+async def test_release_by_name_refuses_the_nonce_of_another_lease_of_the_client(quorum: FakeQuorum) -> None:
+    node = await quorum.node()
+    async with leaderlease.connect(node.endpoint) as client:
+        lease = await client.acquire(NAME, "alice")
+        with pytest.raises(leaderlease.ConfigError, match=f"nonce: .*{NAME}.*shop/other"):
+            await client.release("shop/other", nonce=lease.nonce)
+        assert await lease.renew()
+        assert await client.release(NAME, nonce=lease.nonce)
+        assert lease.is_released
