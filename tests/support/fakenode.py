@@ -331,7 +331,7 @@ class FakeConnection(asyncio.Protocol):
                 quorum.specs[name] = spec
                 self.push(wire.Done(number, 1))
             case wire.SpecsRequest(number):
-                self.push(wire.DeclaredSpecs(number, ()))
+                self.push(wire.DeclaredSpecs(number, (), generations=(0,)))
             case wire.KeysRequest(number):
                 self.push(wire.Done(number, 1))
             case wire.StatusRequest(number):

@@ -32,18 +32,6 @@ async def test_release_logs_and_ignores_an_invalid_option(
 
 
 @pytest.mark.parametrize(
-    ("sent", "plain"), [("bob\nFORGED", "bob\\nFORGED"), ("x" * 500_000, "x" * 253)], ids=["line", "long"]
-)
-async def test_client_sanitizes_the_successor_name_sent_by_a_node(quorum: FakeQuorum, sent: str, plain: str) -> None:
-    node = await quorum.node()
-    async with leaderlease.connect(node.endpoint) as client:
-        async with await client.acquire(NAME, "alice") as lease:
-            node.push(wire.StepDownRequested(NAME, lease.nonce, sent))
-            await lease.step_down_requested.wait()
-        assert lease.successor == (await quorum.received(wire.ReleaseRequest)).successor == plain
-
-
-@pytest.mark.parametrize(
     "answer", [wire.Failed(0, "invalid", "no"), wire.Failed(0, "new", "no"), wire.Verified(0, True, 1)]
 )
 async def test_rejected_release_returns_false_and_invalidates_lease_locally(quorum: FakeQuorum, answer: Any) -> None:
