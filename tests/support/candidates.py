@@ -18,6 +18,7 @@ from leaderlease.sidecar.config import HealthCheck, SidecarConfig
 from leaderlease.sidecar.driver import with_observations
 from leaderlease.sidecar.lease.events import HealthChanged
 from leaderlease.sidecar.lease.state import Application, Term
+from leaderlease.sidecar.releases import Released
 from leaderlease.sidecar.view import View
 from support.fakenode import FakeQuorum
 from support.slow_disk import SlowDisk
@@ -90,6 +91,11 @@ class Boot:
         """Record an event."""
         self.said.append((kind, view.is_leader(), any(not record.is_released for record in records(self.directory))))
         self.changed.set()
+
+    async def release(self, successor: str = "") -> Released | None:
+        """Release the present term, as an application does that has stopped its work."""
+        term = self.candidate._state.term
+        return await self.candidate.release(successor, number=0 if term is None else term.number)
 
     async def has_said(self, kind: str, count: int = 1) -> tuple[str, bool, bool]:
         """Wait until the candidate has published ``count`` events of this kind, and return the last of them."""

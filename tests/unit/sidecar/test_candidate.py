@@ -54,7 +54,7 @@ async def test_h23_sidecar_stops_reporting_leadership_before_releasing_lease(
             connection.answer(message)
 
         node.answers[wire.ReleaseRequest] = release
-        released = await life.candidate.release()
+        released = await life.release()
         assert released is not None
         assert (released.term, released.problem) == (1, "")
     assert leading == [False]
@@ -160,7 +160,7 @@ async def test_h23_sidecar_checks_with_a_majority_that_the_lease_was_released(
     """A release is incomplete if no node replied, or if a majority still reports the term as current (H21)."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
-        released = await life.candidate.release()
+        released = await life.release()
         assert released is not None
         node = quorum.nodes[0]
         for is_current, expected in ((True, said.STILL_GUARDED), (False, "")):
@@ -227,7 +227,7 @@ async def test_h18_nonce_file_is_kept_until_release_request_is_acknowledged(quor
         await life.has_said("elected")
         node = quorum.nodes[0]
         node.silent.add(wire.ReleaseRequest)
-        releasing = asyncio.create_task(life.candidate.release())
+        releasing = asyncio.create_task(life.release())
         released = await quorum.received(wire.ReleaseRequest)
         (record,) = records(tmp_path)
         assert (record.nonce, record.is_released) == (released.nonce, True)

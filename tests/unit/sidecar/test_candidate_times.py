@@ -102,11 +102,11 @@ async def test_h23_lease_is_released_exactly_when_step_down_grace_period_expires
         )
         await asyncio.sleep(1)
         assert (view.state, view.reason, view.leader, records(tmp_path)) == ("pausing", "first", "", [])
-        assert (candidate.is_free, candidate.step_down("", "third"), await candidate.release()) == (True, False, None)
+        assert (candidate.is_free, candidate.step_down("", "third"), await life.release()) == (True, False, None)
         await life.has_said("elected", 2)
         assert (view.state, view.reason, view.leader, view.elected, view.lost) == ("leading", "", ME, 2, 0)
         assert (asks, releases) == ([0, 3_500], [2_500])
-        assert await candidate.release() == Released(2, False, 30, "")
+        assert await life.release() == Released(2, False, 30, "")
         assert [(await quorum.received(wire.ReleaseRequest, n)).successor for n in (1, 2)] == ["pod-b", ""]
 
 
@@ -166,7 +166,7 @@ async def test_application_can_release_a_lease_that_its_terminating_sidecar_no_l
         await settle()
         life.candidate.handle(TerminationStarted(has_drain=False))
         await asyncio.sleep(12)
-        assert await life.candidate.release("pod-b") == Released(1, False, 30, "")
+        assert await life.release("pod-b") == Released(1, False, 30, "")
         assert [(one.successor, one.is_holder) for one in _releases(quorum)] == [("pod-b", True)]
 
 
@@ -177,7 +177,7 @@ async def test_h23_sidecar_keeps_the_lease_until_the_deadline_if_it_cannot_remov
     async with living(quorum, tmp_path) as life:
         await settle()
         life.is_file_stuck = True
-        released = await life.candidate.release()
+        released = await life.release()
         assert released is not None
         names(released.problem, "--file")
         await asyncio.sleep(30)
@@ -192,7 +192,7 @@ async def test_h23_slow_write_of_the_leader_file_delays_releasing_the_lease(
     async with living(quorum, tmp_path) as life:
         await settle()
         with life.file_disk.stalled():
-            releasing = asyncio.create_task(life.candidate.release())
+            releasing = asyncio.create_task(life.release())
             await asyncio.sleep(stall_s)
         assert bool((await releasing).problem) == (stall_s > 5)
         await asyncio.sleep(30)
@@ -210,7 +210,7 @@ async def test_h18_release_request_is_delayed_until_it_is_recorded_on_a_slow_dis
         life.state.worker = disk = SlowDisk()
         life.candidate.handle(TerminationStarted(has_drain=True))
         with disk.stalled():
-            assert ((await life.candidate.release("pod-b")).problem, elapsed_ms()) == (DISK_HANGS, 1_000)
+            assert ((await life.release("pod-b")).problem, elapsed_ms()) == (DISK_HANGS, 1_000)
             await asyncio.sleep(5)
             assert (lease.lost.is_set(), _releases(quorum)) == (duration != "never", [])
         await settle()
@@ -252,7 +252,7 @@ async def test_sidecar_lets_a_short_lease_expire_if_its_release_request_gets_no_
     async with living(quorum, tmp_path, duration="500ms") as life:
         await settle()
         lease = life.view.lease
-        await life.candidate.release()
+        await life.release()
         assert lease.remaining() == 0
 
 
@@ -373,7 +373,7 @@ async def test_requested_successor_is_preserved_when_application_releases_lease_
         quorum.nodes[0].push(wire.StepDownRequested(NAME, records(tmp_path)[0].nonce, "pod-b"))
         await settle()
         names(life.view.reason, "pod-b")
-        await life.candidate.release()
+        await life.release()
         assert (await quorum.received(wire.ReleaseRequest)).successor == "pod-b"
 
 
@@ -421,7 +421,7 @@ async def test_sidecar_saves_an_unacknowledged_release_request_for_retry_after_a
     quorum.nodes[0].silent.add(wire.ReleaseRequest)
     async with living(quorum, tmp_path, duration=duration) as life:
         await settle()
-        released = await life.candidate.release()
+        released = await life.release()
         assert released is not None
         names(released.problem, problem)
         assert _marks(tmp_path) == [0]
@@ -445,7 +445,7 @@ async def test_h18_late_reply_to_a_release_request_does_not_erase_the_newly_save
     async with living(quorum, tmp_path) as life:
         await asyncio.sleep(2)
         assert [record.term for record in records(tmp_path)] == [2]
-        await life.candidate.release()
+        await life.release()
         assert [record.term for record in records(tmp_path)] == [3]
 
 
@@ -519,7 +519,7 @@ async def test_retry_backoff_doubles_up_to_limit_and_resets_after_election(
         await life.has_said("elected")
         assert asks == [first_ms * n for n in (0, 1, 3, 7, 15, 31, 51)]
         asks = _times(quorum, wire.AcquireRequest, refusals=1)
-        await life.candidate.release()
+        await life.release()
         await life.has_said("elected", 2)
         assert asks[1] - asks[0] == first_ms
 
@@ -573,7 +573,7 @@ async def test_h18_restarted_sidecar_resumes_lease_that_is_about_to_expire(quoru
     async with living(quorum, tmp_path) as life:
         await settle()
         assert (life.view.document().token, (await quorum.received(wire.AcquireRequest)).duration_ms) == (1, 30_000)
-        await life.candidate.release()
+        await life.release()
         assert life.candidate.is_free
         await life.has_said("elected", 2)
         assert elapsed_ms() == 1_000
@@ -697,7 +697,7 @@ async def test_h23_sidecar_waits_for_the_application_to_release_a_lock_that_cann
     async with living(quorum, tmp_path, duration="never", grace_s=2) as life:
         await asyncio.sleep(100)
         assert (_marks(tmp_path), life.view.state, _releases(quorum)) == ([FOREVER], "stepping_down", [])
-        assert await life.candidate.release() == Released(1, True, None, "")
+        assert await life.release() == Released(1, True, None, "")
         assert (await quorum.received(wire.ReleaseRequest)).nonce == NONCE
 
 

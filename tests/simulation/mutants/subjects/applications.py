@@ -25,7 +25,7 @@ MUTANTS = (
            ("test_h23_lease_is_not_released_on_shutdown_while_application_is_running",
             "test_h23_lease_is_not_released_if_sidecar_shuts_down_during_grace_period")),
     Mutant("a late release ends a later term", "P16 H23", "LeaseDriver.release",
-           "or number not in (None, term.number)", "",
+           "or term.number != number", "",
            ("test_p16_repeated_release_does_not_end_the_next_term",)),
     Mutant("the term in the body of a release is ignored", "P16 H23", "_named_number",
            "_values_in_body(request.body, field)", "[]",

@@ -16,7 +16,7 @@ MUTANTS = (
            'step_down("", DRAINED)', "handle(events.ExitStarted(True))",
            ("test_p7_drained_shard_is_released_only_after_its_last_published_deadline",)),
     Mutant("a late release ends a later term of a shard", "P16", "ShardOwner.release",
-           "shard.release(number=term)", "shard.release()",
+           "shard.release(number=term)", "shard.release(number=shard.term)",
            ("test_p16_late_release_does_not_end_a_later_term",)),
     Mutant("a short grant of a shard stays in leader.json", "P7 H23", "ShardSets.publish",
            "self._rewrite_at_ms = 0.0", "pass",
