@@ -164,9 +164,14 @@ def test_old_node_with_an_empty_disk_is_no_founder(release: Release, unstarted: 
     for node in unstarted.nodes[:2]:
         unstarted.launch(node, "--bootstrap")
         until_printed(node, "waiting: ")
-    unstarted.launch(unstarted.nodes[2], "--bootstrap")
-    for node in unstarted.nodes:
-        until_printed(node, refusal(release, FOR_NODE))
+    *current, old = unstarted.nodes
+    unstarted.launch(old, "--bootstrap")
+    until_printed(old, refusal(release, FOR_NODE))
+    if release in (V0_1_0, V0_1_1):
+        assert old.exit_code() != 0
+    else:
+        for node in current:
+            until_printed(node, refusal(release, FOR_NODE))
     unstarted.close()
     assert [inspect(node.data).configuration for node in unstarted.nodes] == [None] * 3
 
