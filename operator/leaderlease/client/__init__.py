@@ -5,5 +5,6 @@ To follow an acquire, read ``sdk`` (the call), ``campaigner`` (the wait), ``core
 same client in a thread.
 
 A public object holds internal ones, whose names the rest of the package uses: ``Client`` a ``Requester`` and a
-``Campaigner``, ``Lease`` a ``Grant``, and their blocking versions a ``Bridge`` and a ``Mirror``. See ``internal``.
+``Campaigner``, ``Lease`` a ``Grant``, and their blocking versions a ``Bridge`` and a ``Mirror``.
+Their methods ``of``, as in ``Grant.of(lease)``, are the only way from a public object to its internal one.
 """

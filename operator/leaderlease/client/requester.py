@@ -4,13 +4,12 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.repeats import Repeat, is_write
 from leaderlease.client.core.requests import Request, Watch
 from leaderlease.client.core.session import SessionCore
-from leaderlease.client.internal import Internal
 from leaderlease.client.origin import Origin
 from leaderlease.client.transport.credentials import TokenFunction
 from leaderlease.client.transport.driver import SessionDriver
@@ -33,7 +32,13 @@ Answer = TypeVar("Answer")
 Page = TypeVar("Page", wire.Leases, wire.DeclaredSpecs)
 
 
-class Requester(Internal):
+class HasRequester(Protocol):
+    """A ``Client``, whose module imports this one."""
+
+    _requester: "Requester"
+
+
+class Requester:
     """The session of a ``Client``, and the calls that wait for it.
 
     Attributes:
@@ -46,7 +51,6 @@ class Requester(Internal):
 
     def __init__(
         self,
-        client: object,
         core: SessionCore,
         session: SessionDriver,
         *,
@@ -54,7 +58,6 @@ class Requester(Internal):
         token: str | TokenFunction,
         timeout: float,
     ) -> None:
-        super().__init__(client)
         self.core = core
         self.session = session
         self.endpoints = endpoints
@@ -63,6 +66,11 @@ class Requester(Internal):
         self.waiting: set[asyncio.Future[Any]] = set()
         self.origin: Origin | None = None
         self._was_stale = False
+
+    @staticmethod
+    def of(client: HasRequester) -> "Requester":
+        """Return the session of a client."""
+        return client._requester  # noqa: SLF001
 
     @property
     def endpoint(self) -> str:
