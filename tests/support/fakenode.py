@@ -18,6 +18,7 @@ import trustme
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import NODE
+from leaderlease.wire.standing import VOTING, Standing
 
 HELLO = wire.Hello(
     "peer", 1, 1, cluster="c1", member="m1", incarnation=1, boot_nonce="b", epoch=1, name="n", level=wire.LEVEL
@@ -278,6 +279,9 @@ class FakeConnection(asyncio.Protocol):
         """Handle a message as a real node would."""
         quorum = self.quorum
         match message:
+            case wire.Hello() if message.inquiry is not None and isinstance(hello := self.node.hello, wire.Hello):
+                standing = Standing(hello.name, hello.address, hello.member, VOTING, has_data=True)
+                self.push(msgspec.structs.replace(hello, standing=hello.standing or standing))
             case wire.Hello():
                 self.push(self.node.hello)
             case wire.KeepAlive():

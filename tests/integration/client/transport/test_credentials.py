@@ -15,6 +15,7 @@ from leaderlease.cli.options import token_of
 from leaderlease.client.transport import credentials
 from leaderlease.client.transport.credentials import Credentials
 from leaderlease.client.transport.standing import ask_standing
+from leaderlease.errors import CauseCode
 from leaderlease.net import tls
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.handshake import UNAUTHENTICATED
@@ -56,7 +57,7 @@ async def test_client_without_tls_connects_and_omits_its_token(
 async def test_refused_client_says_whether_it_has_omitted_a_token(quorum: FakeQuorum, token: str) -> None:
     """A node asks a client without TLS for a token if a proxy between them adds the TLS."""
     node = await quorum.node()
-    node.hello = wire.Refused(UNAUTHENTICATED, "this quorum requires a token")
+    node.hello = wire.Refused(UNAUTHENTICATED, "this quorum requires a token", cause=CauseCode.TOKEN_REFUSED)
     for connecting in (
         leaderlease.connect(node.endpoint, token=token).__aenter__,
         lambda: ask_standing(node.endpoint, timeout_s=PATIENT_S, token=token),
