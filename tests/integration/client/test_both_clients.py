@@ -1,13 +1,16 @@
 """What ``lead``, ``elect`` and ``release`` do in both clients. Every test runs once with each of them."""
 
 import asyncio
+import copy
 import ctypes
 import inspect
 import threading
 import time
+import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Any
+from unittest import mock
 
 import pytest
 import pytest_asyncio
@@ -358,3 +361,21 @@ async def test_explicit_release_and_close_end_the_wait_for_the_work(sdk: Async, 
     with pytest.raises(ZeroDivisionError):
         await task
     assert (quorum.lease(NAME).holder is None) == (how == "release")
+
+
+@pytest.mark.parametrize("wrap", [weakref.proxy, copy.copy])
+async def test_client_takes_a_proxy_or_a_copy_of_a_lease(sdk: Async, quorum: FakeQuorum, wrap: Any) -> None:
+    lease = await sdk.call(sdk.client.acquire, NAME, "alice")
+    assert await sdk.call(sdk.client.release, wrap(lease))
+    assert quorum.lease(NAME).holder is None
+    lease = await sdk.call(sdk.client.acquire, NAME, "alice")
+    await sdk.call(sdk.client.let_expire, wrap(lease))
+    assert lease.remaining() == 0
+
+
+@pytest.mark.parametrize("method", ["renew", "release"])
+async def test_lease_calls_the_method_of_its_client_which_an_application_may_override(sdk: Async, method: str) -> None:
+    lease = await sdk.call(sdk.client.acquire, NAME, "alice")
+    with mock.patch.object(sdk.client, method, return_value=False) as replaced:
+        assert not await sdk.call(getattr(lease, method))
+    assert [call.args for call in replaced.call_args_list] == [(lease,)]

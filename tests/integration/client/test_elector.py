@@ -105,7 +105,7 @@ def warnings(caplog, name):
 
 
 def lose(leader):
-    leader._candidate._bridge._public.let_expire(leader.lease)
+    leader._candidate._bridge.client.let_expire(leader.lease)
 
 
 def run_program(admin, name, text):

@@ -23,6 +23,7 @@ class Held:
 
     def __init__(self, duration_ms: int | None = 3_000) -> None:
         self.now_ms = 0.0
+        self.client = self
         self.releases: list[tuple[Lease, str]] = []
         self.campaign = Campaign(NAME, Holder("alice", "", "a" * 32), duration_ms, True, 500)
         self.campaign.believe(1, Instant(0, 0))
@@ -30,8 +31,8 @@ class Held:
         self.grant = Grant(self.campaign, self, lambda: Instant(self.now_ms, self.now_ms))
         self.lease = self.grant.lease
 
-    async def release(self, grant: Grant, successor: str, timeout: float | None) -> bool:
-        self.releases.append((grant.lease, successor))
+    async def release(self, lease: Lease, *, successor: str = "") -> bool:
+        self.releases.append((lease, successor))
         return True
 
     async def work(self) -> None:
