@@ -154,7 +154,8 @@ async def test_waits_of_nested_blocks_add_up_to_at_most_8_s_at_an_exit(
             raise SystemExit
 
     ended = holder.run(program)
-    for warnings, step_s in ((1, 5), (2, 4)):
+    # Without a second wait, the clock must stand still: the client would find that the work has ended meanwhile.
+    for warnings, step_s in ((1, 5), (2, 4 if is_released else 0)):
         await until_async(lambda count=warnings: len(holder.warnings()) == count)
         clock.now_s += step_s
     await ended
