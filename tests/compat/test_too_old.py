@@ -22,7 +22,7 @@ from unit.node.engine.requests.test_auth import ISSUER, KEY, jwks, token
 
 TOO_OLD = RELEASES[: [release.name for release in RELEASES].index(RELEASE_MIN)]
 NEWEST = TOO_OLD[-1]
-FOR_NODE = f"upgrade the older nodes to {RELEASE_MIN} first"
+FOR_NODE = f"upgrade through {RELEASE_MIN}, beginning with the nodes that have no majority"
 FOR_CLIENT = "upgrade it, or recreate its pod"
 FOR_NEW_CLIENT = f"upgrade the nodes to {RELEASE_MIN} first, or use a client of their release"
 CONNECT = """
@@ -150,6 +150,11 @@ def test_first_upgraded_node_names_the_old_majority_and_can_go_back(
     start_current(quorum, first)
     until_printed(first, f"{last.name} {refusal(release, FOR_NODE)}")
     assert not first.is_ready()
+    for line in ("status", "why shop/a"):
+        ran = shell.run(*line.split())
+        told = " ".join((ran.out + ran.err).split())
+        names(told, "may still grant leases", last.endpoint, "leaderlease help upgrade")
+        assert [wrong for wrong in ("no lease is granted", "--give-up", "their network") if wrong in told] == []
 
     stop_cleanly(first)
     first.code = last.code
@@ -157,6 +162,15 @@ def test_first_upgraded_node_names_the_old_majority_and_can_go_back(
     wait_connected(quorum.nodes)
     ran = shell.run("run", "--lease", "shop/a", "--", "printenv", "LEASE_TERM", code=last.code)
     assert (ran.code, ran.out) == (0, "2\n"), ran.err
+
+
+def test_status_does_not_doubt_the_address_of_an_old_member_that_a_peer_reaches(tmp_path: Path) -> None:
+    between = next(release for release in RELEASES if release.name == RELEASE_MIN)
+    with mixed_quorum(tmp_path, [unpack(between), unpack(between), unpack(NEWEST)], settings_of=NEWEST) as quorum:
+        wait_connected(quorum.nodes)
+        *_, shown = Shell(tmp_path, quorum.endpoints).json("status")["nodes"]
+    assert shown["seen_by"]
+    assert shown["reason"].endswith(refusal(NEWEST, FOR_NEW_CLIENT))
 
 
 @cases()
@@ -243,6 +257,7 @@ def test_old_clients_are_refused_and_why_names_their_release(release: Release, t
         why = shell.json("why", "shop/a", exit_code=77)
         assert why["reason"] == "NoCandidate"
         names(why["message"], sentence)
+        assert len([one for one in shell.json("status")["quorum"]["warnings"] if sentence in one]) == 1
         assert quorum.nodes[0].output.count(sentence) == 1
         assert shell.run("run", "--lease", "shop/a", "--", "printenv", "LEASE_TERM").out == "1\n"
 

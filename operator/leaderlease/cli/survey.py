@@ -8,9 +8,10 @@ from typing import Final
 import msgspec
 
 from leaderlease.cli.connection import Connection
-from leaderlease.errors import LeaderLeaseError
+from leaderlease.errors import ConnectionFailed, LeaderLeaseError
 from leaderlease.net.reasons import reason_at
 from leaderlease.wire.session import NodeStatus
+from leaderlease.wire.session.handshake import TOO_OLD
 from leaderlease.wire.standing import Standing
 
 LATE_S: Final = 0.8
@@ -24,6 +25,7 @@ class Seen(msgspec.Struct, frozen=True):
         status: The node's full status. Available only if the node is serving clients.
         standing: The node's lifecycle state, such as voting or waiting. Available from any node that responds.
         failure: The error message if the status query failed.
+        is_too_old: Whether the node runs a release with which this one does not work.
     """
 
     endpoint: str
@@ -31,6 +33,7 @@ class Seen(msgspec.Struct, frozen=True):
     standing: Standing | None = None
     round_trip_ms: float | None = None
     failure: str = ""
+    is_too_old: bool = False
 
     @property
     def reason(self) -> str:
@@ -41,14 +44,15 @@ class Seen(msgspec.Struct, frozen=True):
 async def survey(connection: Connection) -> list[Seen]:
     """Query all endpoints concurrently, and return the results in endpoint order."""
     endpoints = connection.endpoints
-    standings = [asyncio.create_task(_ask_standing(connection, one, connection.timeout_s)) for one in endpoints]
+    standings = [asyncio.create_task(ask_state(connection, one, connection.timeout_s)) for one in endpoints]
     try:
         answers = await asyncio.gather(*(_ask_status(connection, endpoint) for endpoint in endpoints))
         has_majority = any(one.status is not None and one.status.is_quorum_available for one in answers)
         await asyncio.wait(standings, timeout=LATE_S if has_majority and connection.is_timeout_default else None)
+        states = [task.result() if task.done() else Seen(one) for one, task in zip(endpoints, standings, strict=True)]
         return [
-            msgspec.structs.replace(one, standing=standing.result() if standing.done() else None)
-            for one, standing in zip(answers, standings, strict=True)
+            msgspec.structs.replace(one, standing=state.standing, is_too_old=state.is_too_old)
+            for one, state in zip(answers, states, strict=True)
         ]
     finally:
         await stop_asking(standings)
@@ -63,14 +67,16 @@ async def stop_asking(questions: Sequence[asyncio.Task[object]]) -> list[object]
 
 async def ask_standings(connection: Connection, timeout_s: float) -> list[Standing | None]:
     """Return each node's lifecycle state, such as voting or waiting, with None for nodes that do not respond."""
-    return await asyncio.gather(*(_ask_standing(connection, one, timeout_s) for one in connection.endpoints))
+    states = await asyncio.gather(*(ask_state(connection, one, timeout_s) for one in connection.endpoints))
+    return [one.standing for one in states]
 
 
-async def _ask_standing(connection: Connection, endpoint: str, timeout_s: float) -> Standing | None:
+async def ask_state(connection: Connection, endpoint: str, timeout_s: float) -> Seen:
+    """Return only the node's lifecycle state, or that its release is too old to tell it."""
     try:
-        return await connection.standing(endpoint, timeout_s)
-    except LeaderLeaseError:
-        return None
+        return Seen(endpoint, standing=await connection.standing(endpoint, timeout_s))
+    except LeaderLeaseError as error:
+        return Seen(endpoint, is_too_old=isinstance(error, ConnectionFailed) and error.cause == TOO_OLD)
 
 
 async def _ask_status(connection: Connection, endpoint: str) -> Seen:

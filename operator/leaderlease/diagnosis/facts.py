@@ -19,12 +19,14 @@ class NodeFacts(msgspec.Struct, frozen=True):
         status: None unless the node serves clients.
         standing: None unless the node answers. It is needed only if no node has read the lease.
         failure: Why the node could not read the lease.
+        is_too_old: Whether the node runs a release with which this one does not work.
     """
 
     endpoint: str
     status: NodeStatus | None = None
     standing: Standing | None = None
     failure: str = ""
+    is_too_old: bool = False
 
 
 class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
