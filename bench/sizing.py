@@ -18,7 +18,7 @@ from typing import Any
 import uvloop
 
 from leaderlease.client.core.calls import CHECK_PERIOD_MS
-from leaderlease.client.core.keepalive import IDLE_PERIOD_MS, early_ms
+from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
 from leaderlease.load.raw_load import RawSession, holder_named
 from leaderlease.load.scenarios import Load
 from leaderlease.load.session_load import SPARE_FILES, Keeper, keep, open_all
@@ -26,7 +26,7 @@ from leaderlease.load.sessions import CA_FILE, measure_nodes, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.net import tls
 from leaderlease.open_files import raise_limit
-from leaderlease.wire.session import GetRequest, KeepAlive, KeptAlive, ResumeRequest, WatchRequest
+from leaderlease.wire.session import GetRequest, KeepAlive, ResumeRequest, WatchRequest
 
 CANDIDATES = 3
 DURATION_MS = 3_000
@@ -49,19 +49,12 @@ def _repeat(period_ms: float, call: Callable[[], None]) -> None:
 
 
 def _check_node(session: RawSession) -> None:
-    """Ask for a majority in every period, as early as the node likes."""
-    gather_ms = 0
-
-    def on_message(message: object) -> None:
-        nonlocal gather_ms
-        if isinstance(message, KeptAlive):
-            gather_ms = message.gather_ms
+    """Ask for a majority in every period."""
 
     def check() -> None:
         session.seq += 1
-        session.send(KeepAlive(session.seq, early_ms=early_ms(gather_ms, CHECK_PERIOD_MS), wants_majority=True))
+        session.send(KeepAlive(session.seq, wants_majority=True))
 
-    session.on_message = on_message
     _repeat(CHECK_PERIOD_MS, check)
 
 

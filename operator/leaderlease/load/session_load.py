@@ -8,7 +8,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from leaderlease.client.core.keepalive import early_ms
 from leaderlease.load.raw_load import RawSession, holder_named
 from leaderlease.net import tls
 from leaderlease.open_files import raise_limit
@@ -31,7 +30,6 @@ class Keeper:
         self._session = session
         self._duration_ms = duration_ms
         self._period_ms = period_ms
-        self._early_ms = 0
         self._sent: dict[int, float] = {}
         self._renewed_s = math.inf
         self._answer: asyncio.Future[Any] = self._loop.create_future()
@@ -68,15 +66,14 @@ class Keeper:
     def _renew(self) -> None:
         session = self._session
         session.seq += 1
-        session.send(KeepAlive(session.seq, early_ms=self._early_ms))
+        session.send(KeepAlive(session.seq))
         self._sent[session.seq] = time.monotonic()
-        self._loop.call_later((self._period_ms - self._early_ms) / 1000, self._renew)
+        self._loop.call_later(self._period_ms / 1000, self._renew)
 
     def _on_message(self, message: Any) -> None:
         kind = type(message)
         if kind is KeptAlive and message.seq in self._sent:
             sent_s = self._sent.pop(message.seq)
-            self._early_ms = early_ms(message.gather_ms, self._period_ms)
             self.slowest_s = max(self.slowest_s, time.monotonic() - sent_s)
             if message.mark and message.ordinal and not message.failed:
                 self._is_lost = self.is_lost  # A late renewal does not bring it back.
