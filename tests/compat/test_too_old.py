@@ -17,6 +17,7 @@ from leaderlease.wire.session.handshake import RELEASE_MIN
 from support.processes import Node, Quorum, wait_connected
 from support.refusals import names, raises, refused
 from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Release, unpack
+from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S, until
 from unit.node.engine.requests.test_auth import ISSUER, KEY, jwks, token
 
@@ -155,6 +156,9 @@ def test_first_upgraded_node_names_the_old_majority_and_can_go_back(
         told = " ".join((ran.out + ran.err).split())
         names(told, "may still grant leases", last.endpoint, "leaderlease help upgrade")
         assert [wrong for wrong in ("no lease is granted", "--give-up", "their network") if wrong in told] == []
+    with Ui(tmp_path, quorum.endpoints) as ui:
+        tab = Tab(ui)
+        tab.until("unavailable", lambda: "may still grant leases" in tab.state["health"]["summary"])
 
     stop_cleanly(first)
     first.code = last.code
