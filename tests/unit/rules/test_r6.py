@@ -180,11 +180,13 @@ def test_h16_lease_renewed_by_a_new_ballot_is_valid_from_when_the_keepalive_was_
 
 def test_h16_keepalive_does_not_renew_lease_that_was_granted_later() -> None:
     """The reply has a lower ``ordinal`` than the grant, which shows that the renewal started before the grant."""
-    client, campaign = _held()
+    client, earlier = _held()
+    later, asked = client.ask(DURATION_MS, holder=BOB)
+    client.hear(session.granted(asked, ordinal=2))
     client.pause(100)
     seq = _keepalive(client)
-    client.hear(wire.KeptAlive(seq, 0))
-    assert campaign.remaining_ms(client.now) == VALIDITY_MS - 100
+    client.hear(wire.KeptAlive(seq, 1))
+    assert (earlier.remaining_ms(client.now), later.remaining_ms(client.now)) == (VALIDITY_MS, VALIDITY_MS - 100)
 
 
 def test_h32_remaining_validity_is_computed_on_demand() -> None:
