@@ -72,6 +72,8 @@ class Answers:
         """The leases that were ever declared with a preference. Nodes ask their holders to step down."""
         self._unrenewed_ms: dict[str, float] = {}
         """By nonce: the holder's clock when another client was told that the lease is no longer renewed."""
+        self._ordered_members: dict[str, set[str]] = {}
+        """By nonce: the members at that time."""
 
     # --- requests --------------------------------------------------------------------------------------------
 
@@ -140,7 +142,11 @@ class Answers:
             return verdicts.of_not_held(span, nonce=nonce)
         if held.nonce == nonce:
             self._unrenewed_ms.setdefault(nonce, self._world.referee.live_nonces[nonce].clock().boot_ms)
+            self._ordered_members.setdefault(nonce, self._members())
         return ""
+
+    def _members(self) -> set[str]:
+        return {member.uuid for member in self._world.roster.deciding().members}
 
     def _of_declared(self, name: str, declared: Declared) -> str:
         return "" if (name, declared) in self._declared else "that was never chosen"
@@ -178,7 +184,10 @@ class Answers:
     def renewed(self, actor: "Actor", campaign: Campaign) -> None:
         """Check that no renewal begins after another client was told that the lease is no longer renewed (S7)."""
         told_ms = self._unrenewed_ms.get(campaign.holder.nonce)
-        if told_ms is not None and campaign.belief is not None and campaign.belief.basis.boot_ms > told_ms:
+        # A limit of the protocol: new members do not get the order.
+        if told_ms is None or self._ordered_members[campaign.holder.nonce] != self._members():
+            return
+        if campaign.belief is not None and campaign.belief.basis.boot_ms > told_ms:
             self._world.referee.violated(
                 f"effect: {actor.name} renews {_grant(campaign)} of {campaign.name} after its release was confirmed"
             )

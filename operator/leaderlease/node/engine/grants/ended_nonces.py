@@ -1,8 +1,8 @@
 """Ends the renewals of a nonce at whichever node serves it, now or later (S7).
 
 The holder's node may be hung or out of reach, and the holder may move. So every member remembers the order until its
-timer ends. It confirms no renewal of that holder, and repeats the order to the node that asks. The holder needs a
-majority, and a majority has the order.
+timer ends. It confirms no renewal of that holder, and repeats the order to a node that asks for a renewal or a promise.
+The holder needs a majority, and a majority has the order.
 
 A member also refuses new requests with that nonce for as long as it remembers it (S20). A node that the releasing
 client has left may still carry out the release, and cannot tell a new term from the one that was meant.
@@ -16,7 +16,7 @@ from typing import Final
 
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.grants.leases import Leases
-from leaderlease.paxos.messages import Renew, StepDown
+from leaderlease.paxos.messages import Prepare, Renew, StepDown
 from leaderlease.wire.session import nonce_hash
 
 ORDERS_MAX: Final = 65_536
@@ -68,6 +68,17 @@ class EndedNonces:
                 self._driver.reply(origin, order)
                 ended.append(position)
         return ended
+
+    def on_prepare(self, origin: str, message: Prepare) -> None:
+        """Repeat the order to a node whose ballot would continue the term. It gets the order before the promise."""
+        order = self._orders.get(message.key)
+        if order is not None and order.nonce == message.nonce and (self._remaining_ms(order) or self._lacks(order)):
+            self._driver.reply(origin, order)
+
+    def _lacks(self, order: StepDown) -> bool:
+        """Return whether this member has missed the grant of the term that an order ends."""
+        register = self._driver.acceptor.registers.get(order.key)
+        return register is None or register.value is None or register.value.term < order.term
 
     def _is_news(self, order: StepDown) -> bool:
         """Return whether an order replaces the known one. A late order must not displace that of a later term."""

@@ -1,12 +1,12 @@
-"""What a release by nonce answers if its order to end the renewals does not reach a majority (S7)."""
+"""A release by nonce whose order to end the renewals does not reach every member (S7)."""
 
 from typing import Any
 
 import pytest
 
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
-from leaderlease.paxos.messages import StepDown
-from leaderlease.wire.session import Done, Failed
+from leaderlease.paxos.messages import Accept, Peek, Prepare, StepDown
+from leaderlease.wire.session import Done, Failed, Granted, Lost
 from support.core import ALICE
 from support.nodes import NAME, Client, Cluster, holding, nowhere
 from support.refusals import names
@@ -62,3 +62,40 @@ def test_s7_release_with_an_unknown_outcome_succeeds_when_it_is_repeated_with_a_
     caller.release(ALICE, is_holder=False)
     cluster.run(ANSWER_MS)
     assert ([done.term for done in caller.got(Done)], len(caller.got(Failed))) == ([1], 1)
+
+
+@pytest.mark.parametrize("has_order", [False, True], ids=["it has missed the order, too", "only it has the order"])
+def test_s7_released_holder_cannot_continue_at_a_node_that_has_missed_its_grant(has_order: bool) -> None:
+    """That node cannot renew the term, so it starts a ballot."""
+
+    def loses(source: str, target: str, message: Any) -> bool:
+        if has_order and isinstance(message, StepDown | Peek):
+            return target == "1" and isinstance(message, StepDown)
+        return target == "3"
+
+    cluster = Cluster()
+    cluster.loses = loses
+    holding(cluster)
+    caller = cluster[2].client("administrator")
+    caller.release(ALICE, is_holder=False)
+    cluster.run(10)
+    assert [done.term for done in caller.got(Done)] == [1]
+
+    cluster.loses = lambda source, target, message: has_order and "2" in (source, target)
+    moved = cluster[3].client("alice")
+    moved.acquire(ALICE, held_term=1)
+    cluster.run(100)
+    assert (moved.got(Granted), len(moved.got(Failed))) == ([], 1)
+
+
+def test_s7_node_that_has_missed_the_order_gets_it_with_the_next_renewal() -> None:
+    cluster = Cluster()
+    holder = holding(cluster)
+    cluster.loses = lambda source, target, message: target == "1"
+    cluster[2].client("administrator").release(ALICE, is_holder=False)
+    cluster.run(10)
+
+    cluster.loses = lambda source, target, message: isinstance(message, Prepare | Accept)
+    holder.keepalive()
+    cluster.run(10)
+    assert [lost.nonce for lost in holder.got(Lost)] == [ALICE.nonce]
