@@ -22,6 +22,7 @@ from simulation.sim.verdicts import Grant, Span
 
 if TYPE_CHECKING:
     from simulation.sim.actor import Actor
+    from simulation.sim.member import Node
     from simulation.sim.world import World
 
 RELEASED_BY_ANOTHER = "it was released"
@@ -72,8 +73,8 @@ class Answers:
         """The leases that were ever declared with a preference. Nodes ask their holders to step down."""
         self._unrenewed_ms: dict[str, float] = {}
         """By nonce: the holder's clock when another client was told that the lease is no longer renewed."""
-        self._ordered_members: dict[str, set[str]] = {}
-        """By nonce: the members at that time."""
+        self._ordered: dict[str, set[Node]] = {}
+        """By nonce: the processes of the members that ran at that time."""
 
     # --- requests --------------------------------------------------------------------------------------------
 
@@ -142,11 +143,12 @@ class Answers:
             return verdicts.of_not_held(span, nonce=nonce)
         if held.nonce == nonce:
             self._unrenewed_ms.setdefault(nonce, self._world.referee.live_nonces[nonce].clock().boot_ms)
-            self._ordered_members.setdefault(nonce, self._members())
+            self._ordered.setdefault(nonce, self._running_members())
         return ""
 
-    def _members(self) -> set[str]:
-        return {member.uuid for member in self._world.roster.deciding().members}
+    def _running_members(self) -> "set[Node]":
+        members = {member.uuid for member in self._world.roster.deciding().members}
+        return {node for node in self._world.nodes.values() if node.member in members and not node.process.is_dead}
 
     def _of_declared(self, name: str, declared: Declared) -> str:
         return "" if (name, declared) in self._declared else "that was never chosen"
@@ -184,8 +186,8 @@ class Answers:
     def renewed(self, actor: "Actor", campaign: Campaign) -> None:
         """Check that no renewal begins after another client was told that the lease is no longer renewed (S7)."""
         told_ms = self._unrenewed_ms.get(campaign.holder.nonce)
-        # A limit of the protocol: new members do not get the order.
-        if told_ms is None or self._ordered_members[campaign.holder.nonce] != self._members():
+        # A limit of the protocol: the order is lost with a member that restarts or is replaced.
+        if told_ms is None or not self._ordered[campaign.holder.nonce] <= self._running_members():
             return
         if campaign.belief is not None and campaign.belief.basis.boot_ms > told_ms:
             self._world.referee.violated(

@@ -105,7 +105,6 @@ FOUND = {
     951043274303: "false alarm: a stranger whose hello a new epoch had made acceptable asked in that epoch",
     91231846562: "a new epoch restarted the timer of a lease that a member showed as ended, and its view stayed wrong "
     "(rules/test_f10.py::test_member_that_took_a_held_lease_for_ended_shows_its_holder_after_an_epoch_change)",
-    13: "a holder that was released by nonce continued at a node that had missed its grant (node/engine/grants/"
-    "test_releases_without_a_majority.py::test_s7_released_holder_cannot_continue_at_a_node_that_has_missed_its_grant)",
+    13: "a limit: a member that had the order of a release by nonce restarted, and the holder continued",
     120: "a limit: the members that had the order of a release by nonce were replaced, and the holder continued",
 }
