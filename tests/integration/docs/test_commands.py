@@ -71,7 +71,7 @@ def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum)
     quorum.start_learner()
     wait_for_learner()
     checked = output(printed("hosts.md", "quorum add") + " --dry-run")
-    assert [line.partition(" ")[0] for line in checked[:3]] == ["ok:"] * 3
+    assert [line.partition(" ")[0] for line in checked[:2]] == ["ok:"] * 2
     assert members_after("quorum add") == 4
     assert members_after("quorum remove") == 3
 

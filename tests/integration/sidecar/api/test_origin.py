@@ -140,7 +140,7 @@ async def test_trailing_newline_is_stripped_from_the_successor_name(
 async def test_invalid_successor_in_release_request_is_ignored(body: bytes) -> None:
     named: list[str] = []
 
-    async def release(successor: str, term: int) -> None:
+    async def release(successor: str, number: int) -> None:
         named.append(successor)
 
     candidate = SimpleNamespace(view=SimpleNamespace(name="shop/billing", identity="pod-a", leader=""), release=release)
