@@ -84,9 +84,9 @@ async def test_unknown_resource_means_that_leaderlease_is_not_installed(kubeconf
         await Kubectl().json("get", "leaderleases.absent.example.com")
 
 
-def test_quorum_without_access_is_external_or_has_an_old_operator(api: ApiServer, plugin: Cli) -> None:
+def test_quorum_without_access_is_external_or_has_no_operator(api: ApiServer, plugin: Cli) -> None:
     add_quorum(api, "outside")
-    refused(plugin("get"), 69, ("outside", "status.access", "0.8.0", "--endpoints"))
+    refused(plugin("get"), 69, ("outside", "status.access", "has not started", "--endpoints"))
 
 
 def test_quorum_without_a_running_pod_is_named(api: ApiServer, plugin: Cli, namespace: str) -> None:
