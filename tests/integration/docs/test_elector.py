@@ -1,4 +1,4 @@
-"""The ``Elector`` under real servers, used as docs/schedulers.md says, and judged by the logs of its jobs."""
+"""The ``Elector`` under real servers, used as docs/elector.md says, and judged by the logs of its jobs."""
 
 import signal
 
@@ -9,7 +9,7 @@ from support import scheduled_job
 from support.certificates import issue_files
 from support.durations import SHORT_LEASE, SHORT_LEASE_S
 from support.manual import block
-from support.projects import ENDLESS_LEASE, PAGE, Job, Project, Server, kill, replace
+from support.projects import ENDLESS_LEASE, Job, Project, Server, kill, replace
 from support.tables import first_in_ci
 from support.waiting import until
 
@@ -82,7 +82,7 @@ SERVERS = {
     "hypercorn": Server("main.py", FASTAPI, "hypercorn main:app", processes=1, path="/docs"),
     "script": Server("prices.py", SCRIPT, "python prices.py", processes=1),
 }
-LOOP = Server("prices.py", block(PAGE, "python", "# prices.py"), "python prices.py", processes=1)
+LOOP = Server("prices.py", block("elector.md", "python", "# prices.py"), "python prices.py", processes=1)
 
 
 def start_long_job(project: Project, name: str, replicas: int = 2) -> Job:
