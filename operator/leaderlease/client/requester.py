@@ -29,7 +29,7 @@ PAGES_MAX: Final = 10_000
 logger = logging.getLogger("leaderlease.session")
 
 Answer = TypeVar("Answer")
-Page = TypeVar("Page", wire.Leases, wire.DeclaredSpecs)
+Page = TypeVar("Page", wire.Leases, wire.DeclaredSpecs, wire.Jobs)
 
 
 class HasRequester(Protocol):

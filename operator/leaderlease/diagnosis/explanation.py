@@ -57,6 +57,13 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     ran_at: str
 
 
+class JobListing(msgspec.Struct, frozen=True):
+    """The jobs below a prefix, by name and in order. If they could not be listed, ``note`` says why."""
+
+    jobs: dict[str, Job] = {}
+    note: str = ""
+
+
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     """Who holds a lease, or why nobody does.
 

@@ -24,7 +24,6 @@ from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.histogram import Durations
 from leaderlease.node.engine.members.changes import MemberChanges
-from leaderlease.node.engine.requests.parts import name_refusal
 from leaderlease.node.engine.requests.periods import JOBS_MAX
 from leaderlease.node.engine.requests.sessions import Sessions
 from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, View
@@ -80,7 +79,7 @@ class NodeCollector(Collector):
             return
         yield from _counters(sessions)
         yield from _quorum(self._node, sessions)
-        jobs = _declared_jobs(sessions)
+        jobs = sessions.jobs.known()
         yield from _jobs(islice(jobs, JOB_SERIES_MAX))
         yield from _leases(sessions, jobs_dropped=sum(1 for _ in jobs))
         stats = sessions.driver.stats
@@ -198,14 +197,6 @@ def _certificates(files: Reloader) -> Iterator[Metric]:
     text = "1 if the current certificate files are invalid, so that older certificates stay in use."
     yield _gauge("certificate_refused", text, int(files.is_refused))
     yield _counter("certificate_reloads", "Reloads of renewed certificates.", files.reloads)
-
-
-def _declared_jobs(sessions: Sessions) -> Iterator[tuple[str, JobRecord]]:
-    """Yield the records of the jobs whose names can still be used. Nothing removes the others."""
-    for name, record in sessions.periods.stored():
-        spec = sessions.declarations.effective(name)
-        if spec is not None and name_refusal(name, spec, is_pod=False) is None:
-            yield name, record
 
 
 def _jobs(records: Iterable[tuple[str, JobRecord]]) -> Iterator[Metric]:

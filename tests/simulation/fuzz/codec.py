@@ -70,6 +70,7 @@ CLIENT_MESSAGES: tuple[Any, ...] = (
     session.PeriodRequest(1, "shop/lock"),
     session.PeriodRequest(1, "shop/lock", 60, 1),
     session.PeriodRequest(1, "shop/lock/0", 60, 101),
+    session.JobsRequest(1, "shop/lock/", "shop/lock/0"),
 )
 
 

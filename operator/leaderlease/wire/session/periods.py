@@ -1,4 +1,4 @@
-"""The record of a scheduled job, and the messages that read and raise it."""
+"""The record of a scheduled job, and the messages that read, raise and list it."""
 
 from datetime import UTC, datetime
 from typing import Final
@@ -35,6 +35,11 @@ class JobRecord(msgspec.Struct, frozen=True, array_like=True):
         """The position of the record, which never falls (J1)."""
         return self.start_s, self.step
 
+    @property
+    def has_result(self) -> bool:
+        """Whether the job has failed or succeeded in that period."""
+        return self.step >= FAILED
+
 
 class PeriodRequest(SessionMessage, frozen=True, tag="per"):
     """Read the record of a scheduled job. Unless ``step`` is ``NO_STEP``, first raise it to ``(start_s, step)``.
@@ -58,6 +63,31 @@ class Recorded(SessionMessage, frozen=True, tag="PER"):
 
     request: int
     record: JobRecord
+
+
+class JobsRequest(SessionMessage, frozen=True, tag="jobs"):
+    """List one page of the jobs whose names begin with ``prefix``, sorted by name. It includes the jobs of sets."""
+
+    request: int
+    prefix: str = ""
+    after: str = ""
+
+
+class JobInfo(msgspec.Struct, frozen=True, array_like=True):
+    """A job that has started. ``is_running`` means that its period has no result, and that its lease is held."""
+
+    name: str
+    record: JobRecord
+    is_running: bool = False
+
+
+class Jobs(SessionMessage, frozen=True, tag="JOBS"):
+    """The answer to ``JobsRequest``. ``after`` and ``is_stale`` are as in ``Leases``."""
+
+    request: int
+    items: tuple[JobInfo, ...]
+    after: str = ""
+    is_stale: bool = False
 
 
 def shown_period(start_s: int) -> str:

@@ -59,6 +59,7 @@ READS = [
     wire.StatusRequest(9),
     MembersRequest(10),
     wire.PeriodRequest(11, NAME),
+    wire.JobsRequest(12),
 ]
 CHANGES = [
     (wire.AcquireRequest(1, 1, "system/lock", msgspec.structs.replace(ALICE, pod_uid=""), 0, True), "acquire"),
