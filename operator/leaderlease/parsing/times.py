@@ -1,7 +1,7 @@
 """Parses and formats durations and timeouts.
 
-- Accepted forms include ``500ms``, ``3s``, ``1.5s``, ``1m30s``, ``1h`` and ``PT1M30S``. A number without a unit is
-  interpreted as seconds.
+- Accepted forms include ``500ms``, ``3s``, ``1.5s``, ``1m30s``, ``1h``, ``7d`` and ``PT1M30S``. A number without a
+  unit is interpreted as seconds.
 - Each field has bounds, which error messages show in human-readable form.
 """
 
@@ -21,7 +21,7 @@ TIME_CHARS_MAX: Final = 64
 NEVER: Final = "never"
 FORMS: Final = "a time such as 500ms, 3s, 1m30s or 1h (a number alone is seconds)"
 
-_UNITS: Final = (("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1))
+_UNITS: Final = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1))
 _TIME: Final = re.compile(
     r"\s*".join(rf"(?:(\d+(?:\.\d+)?)\s*{unit}(?![a-z]))?" for unit, _ in _UNITS) + r"\Z", re.ASCII
 )
@@ -74,7 +74,7 @@ def format_duration(duration_ms: int | None) -> str:
     """Format milliseconds for display: ``750ms``, ``3s``, ``1.5s``, ``2m``, ``1h``, ``never``."""
     if duration_ms is None:
         return NEVER
-    for unit, size in _UNITS[:3]:
+    for unit, size in _UNITS[1:4]:  # No days, which Go's durations lack.
         if duration_ms >= size and duration_ms % size == 0:
             return f"{duration_ms // size}{unit}"
     if duration_ms and duration_ms < 1_000:

@@ -334,9 +334,9 @@ def test_wrapped_inside_a_job_has_the_run_of_that_job(job, name):
 # --- bad input ---
 
 
-@pytest.mark.parametrize("period", ["999ms", "25h", 0, -1, timedelta(days=7), "1d", None, float("nan")])
+@pytest.mark.parametrize("period", ["999ms", "29d", 0, -1, timedelta(days=29), "1w", None, float("nan")])
 def test_period_out_of_range_is_refused_at_once(period):
-    with raises(ConfigError, "period", "24h"):
+    with raises(ConfigError, "period", "28d"):
         once_per(period, "shop/jobs/report")
 
 

@@ -111,7 +111,7 @@ def test_permanent_lock_is_refused_and_not_left_held(runs: Runs, is_declared: bo
 
 
 @pytest.mark.parametrize(
-    ("options", "words"), [(("--once-per", "25h"), ("25h", "24h")), (("--at-most-once",), ("--at-most-once",))]
+    ("options", "words"), [(("--once-per", "29d"), ("29d", "28d")), (("--at-most-once",), ("--at-most-once",))]
 )
 def test_bad_options_are_refused(runs: Runs, options, words) -> None:
     code, _, err = end(runs.start("true", options=options))

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from leaderlease import Client, Denied, Lease, LeaseRefused, NotHolder, elect
 from leaderlease.client.core.periods import Period
+from leaderlease.client.core.ticks import Length
 from leaderlease.client.periods import Job, JobCall
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.wire.session import Transition
@@ -562,7 +563,7 @@ class ConnectedCall(JobCall):
     def __init__(self, job: Job, client: Client) -> None:
         super().__init__(job, Client(endpoint("1")), lambda level, text: None)
         self._client, self._is_connected = client, True
-        self.period = Period.at(START_S, length_s=job.length_s)
+        self.period = Period.of(job.schedule.tick_at(START_S))
 
 
 @row("once_per", first=(NO_STEP, 1), takeover=(1, 2), done=(SUCCEEDED, None))
@@ -576,7 +577,7 @@ async def once_per(scene: Scene, step: int) -> Any:
     client = await scene.connect()
     await raise_record(scene.other, NAME, start_s=START_S, step=step, timeout_s=5)
     scene.begin()
-    job = Job(name=NAME, identity=CALLER, length_s=60, wait_s=60, at_most_once=False, duration=LONG_LEASE)
+    job = Job(name=NAME, identity=CALLER, schedule=Length(60), at_most_once=False, duration=LONG_LEASE)
     call = ConnectedCall(job, client)
     if (lease := await call.begin()) is None:
         return None

@@ -12,6 +12,7 @@ import pytest
 from leaderlease import Client, ConfigError, LeaderLeaseError, Lease
 from leaderlease.client import periods
 from leaderlease.client.core.periods import Period
+from leaderlease.client.core.ticks import Length
 from leaderlease.client.periods import Job, JobCall
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.requests.periods import PERIOD, record_of
@@ -195,15 +196,14 @@ class JobWorld(Stage):
         job = Job(
             name=name,
             identity=caller.name,
-            length_s=length_s,
-            wait_s=length_s,
+            schedule=Length(length_s),
             at_most_once=at_most_once,
             duration=self.duration_s,
         )
         client = Client(self._endpoints(), name=caller.name)
         self._callers[client] = caller
         call = JobCall(job, client, lambda level, text: self.referee.note("told", caller.name, name, text))
-        call.period = Period.at(_now_s() + skew_s, length_s=length_s, at_most_once=at_most_once)
+        call.period = Period.of(job.schedule.tick_at(_now_s() + skew_s), at_most_once=at_most_once)
         try:
             if (lease := await call.begin()) is not None:
                 await self._run_job(call, caller, lease)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from leaderlease import Client, Lease
+from leaderlease.client.core.ticks import Length
 from leaderlease.client.periods import Job, JobCall
 from support.staged.shop import ENDPOINTS, KEYS, NAMESPACE, NODES, SHARD_COUNT, Shop
 
@@ -35,7 +36,7 @@ def keys_are_busy_and_shards_move(shop: Shop) -> None:
 
 def a_job_runs_every_minute(shop: Shop) -> None:
     async def call(identity: str) -> None:
-        job = Job(name=f"{NAMESPACE}/{KEYS}/report", identity=identity, length_s=60, wait_s=60, at_most_once=False)
+        job = Job(name=f"{NAMESPACE}/{KEYS}/report", identity=identity, schedule=Length(60), at_most_once=False)
         client = Client(ENDPOINTS, name=identity)
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_callback(client.close)

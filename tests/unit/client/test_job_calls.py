@@ -8,6 +8,7 @@ import pytest
 
 import leaderlease
 from leaderlease.client import periods
+from leaderlease.client.core.ticks import Length
 from leaderlease.client.periods import Job, JobCall
 from leaderlease.client.queries import read_record
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
@@ -34,8 +35,7 @@ class Caller:
         self.client = leaderlease.connect([endpoint(member) for member in cluster.nodes])
         cluster._clients.append(self.client)
         self.told: list[tuple[int, str]] = []
-        wait_s = length_s if wait_s is None else wait_s
-        job = Job(name=NAME, identity=identity, length_s=length_s, wait_s=wait_s, at_most_once=False)
+        job = Job(name=NAME, identity=identity, schedule=Length(length_s), wait_s=wait_s, at_most_once=False)
         self.call = JobCall(job, self.client, lambda *line: self.told.append(line), is_exiting=lambda: is_exiting)
         self.began = asyncio.create_task(self.call.begin())
 
@@ -71,7 +71,7 @@ def test_waiting_call_returns_soon_after_the_result_although_the_lease_stays_hel
 
 
 @pytest.mark.parametrize(
-    ("length_s", "wait_s", "limit_s"), [(HOUR_S, None, 300), (20, None, 20), (20, HOUR_S, 20), (HOUR_S, 7, 7)]
+    ("length_s", "wait_s", "limit_s"), [(HOUR_S, None, 300), (20, None, 17), (20, HOUR_S, 17), (HOUR_S, 7, 7)]
 )
 @pytest.mark.parametrize("fault", ["no majority", "no node", "frozen", "paused"])
 def test_call_warns_once_and_gives_up_after_five_minutes_its_period_or_its_wait(fault, length_s, wait_s, limit_s):

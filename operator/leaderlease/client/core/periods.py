@@ -1,13 +1,10 @@
 """Decides, from the record of a scheduled job, what one of its callers does (J2, J3)."""
 
 from dataclasses import dataclass
-from typing import Final, Self
+from typing import Self
 
+from leaderlease.client.core.ticks import Tick
 from leaderlease.wire.session.periods import FAILED, STARTS_MAX, SUCCEEDED, JobRecord
-
-EARLY_MAX_MS: Final = 5_000
-EARLY_SHARE: Final = 10
-"""A call this shortly before a period belongs to it, because most ticks are on a boundary and clocks differ."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,11 +20,9 @@ class Period:
     starts_max: int
 
     @classmethod
-    def at(cls, now_s: float, *, length_s: float, at_most_once: bool = False) -> Self:
-        """Return the period of a call at this Unix time. Periods count from the Unix epoch."""
-        length_ms = round(length_s * 1_000)
-        counted_ms = int(now_s * 1_000) + min(length_ms // EARLY_SHARE, EARLY_MAX_MS)
-        return cls((counted_ms - counted_ms % length_ms) // 1_000, 1 if at_most_once else STARTS_MAX)
+    def of(cls, tick: Tick, *, at_most_once: bool = False) -> Self:
+        """Return the period that begins with a tick."""
+        return cls(tick.start_s, 1 if at_most_once else STARTS_MAX)
 
     def is_over(self, record: JobRecord) -> bool:
         """Return whether this period has a result, or a later one has begun. That is final, so it needs no lease."""

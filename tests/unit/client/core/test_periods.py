@@ -5,6 +5,7 @@ from itertools import pairwise
 import pytest
 
 from leaderlease.client.core.periods import Period
+from leaderlease.client.core.ticks import Length
 from leaderlease.wire.session.periods import FAILED, SUCCEEDED, JobRecord
 
 DAY_S = 86_400
@@ -16,20 +17,20 @@ PERIOD = Period(600, 3)
 def test_call_may_be_early_by_a_tenth_of_the_period_and_by_at_most_5_s(length_s: int, early_s: float) -> None:
     start_s = MIDNIGHT_S - MIDNIGHT_S % length_s
     offsets_s = (-early_s - 0.002, -early_s + 0.002, 0, length_s - early_s - 0.002, length_s - early_s + 0.002)
-    found = [Period.at(start_s + offset_s, length_s=length_s).start_s - start_s for offset_s in offsets_s]
+    found = [Length(length_s).tick_at(start_s + offset_s).start_s - start_s for offset_s in offsets_s]
     assert found == [-length_s, 0, 0, 0, length_s]
 
 
 def test_periods_count_from_the_unix_epoch_even_if_they_do_not_divide_a_day() -> None:
-    assert Period.at(MIDNIGHT_S + 4 * 3_600, length_s=DAY_S).start_s == MIDNIGHT_S
-    assert Period.at(DAY_S, length_s=7 * 3_600).start_s == 21 * 3_600
+    assert Length(DAY_S).tick_at(MIDNIGHT_S + 4 * 3_600).start_s == MIDNIGHT_S
+    assert Length(7 * 3_600).tick_at(DAY_S).start_s == 21 * 3_600
 
 
 @pytest.mark.parametrize("length_ms", [1_000, 1_001, 1_100, 1_500, 1_999, 2_500, 59_999])
 def test_periods_with_a_fraction_of_a_second_have_different_starts_and_do_not_drift(length_ms: int) -> None:
     first = MIDNIGHT_S * 1_000 // length_ms
     ticks_ms = [number * length_ms for number in range(first, first + 1_100)]
-    starts_s = [Period.at(tick_ms / 1_000, length_s=length_ms / 1_000).start_s for tick_ms in ticks_ms]
+    starts_s = [Length(length_ms / 1_000).tick_at(tick_ms / 1_000).start_s for tick_ms in ticks_ms]
     assert starts_s == [tick_ms // 1_000 for tick_ms in ticks_ms]
     assert all(before < after for before, after in pairwise(starts_s))
 
@@ -52,8 +53,8 @@ def test_periods_with_a_fraction_of_a_second_have_different_starts_and_do_not_dr
 def test_j2_next_start_follows_the_record_up_to_the_limit(
     record: JobRecord, step: int | None, step_at_most_once: int | None
 ) -> None:
-    assert Period.at(600, length_s=60).next_start(record) == step
-    assert Period.at(600, length_s=60, at_most_once=True).next_start(record) == step_at_most_once
+    assert Period.of(Length(60).tick_at(600)).next_start(record) == step
+    assert Period.of(Length(60).tick_at(600), at_most_once=True).next_start(record) == step_at_most_once
 
 
 @pytest.mark.parametrize(
