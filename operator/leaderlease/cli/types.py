@@ -13,6 +13,7 @@ import click
 from click.core import ParameterSource
 
 from leaderlease.bounds import WIRE_INTEGER_MAX
+from leaderlease.conventions.namespace import full_name
 from leaderlease.parsing.names import parse_declarable_name, parse_lease, plain_identity
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds
 from leaderlease.parsing.values import LOG_FORMATS, LOG_LEVELS, parse_restriction, parse_switch, refuse
@@ -116,7 +117,7 @@ def positive(name: str, most: int) -> Parsed:
 
 
 def _lease_or_parts(value: str, field: str) -> str:
-    name = value.strip()
+    name = full_name(value.strip())
     if name.endswith("/") and name.count("/") == 2:
         parse_declarable_name(name[:-1])
         return name
@@ -134,10 +135,12 @@ def restriction(item: str) -> Parsed:
 SECURITY_SWITCH = _SecuritySwitch()
 DURATION = Parsed("duration", lambda value, field: format_duration(parse_duration(value, field)))
 """The option type for a lease duration. The command receives it as a string."""
-LEASE = Parsed("lease", lambda value, field: parse_lease(value))
-"""The option type for a full lease name."""
+LEASE = Parsed("lease", lambda value, field: parse_lease(full_name(value.strip())))
+"""The option type for a lease name. The command receives it with its namespace in place of ``./``."""
 LEASE_OR_PARTS = Parsed("lease", _lease_or_parts)
 """The same, or ``namespace/name/`` for all parts of a set."""
+PREFIX = Parsed("text", lambda value, field: full_name(value))
+"""The option type for the beginning of lease names."""
 TERM = positive("term", WIRE_INTEGER_MAX)
 """The option type for a lease term (fencing token). Only the nodes can check whether it is current."""
 IDENTITY = Parsed("text", lambda value, field: value and plain_identity(value, field))

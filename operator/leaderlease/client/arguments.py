@@ -17,6 +17,7 @@ from typing import Final, SupportsFloat, TypeVar
 import msgspec
 
 from leaderlease.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
+from leaderlease.conventions.namespace import full_name
 from leaderlease.parsing.fields import ChoiceField, TimeField
 from leaderlease.parsing.names import (
     KEY_CHARS_MAX,
@@ -141,15 +142,29 @@ def choice(value: object, field: ChoiceField) -> str:
 
 
 @_remembered
+def written_name(value: object) -> str:
+    """Like :func:`lease_name`, but keep a ``./``. This is for imports, which also run in the build of an image."""
+    name = stored_name(value, may_be_relative=True) if isinstance(value, str) else value
+    return parse_text(name, "lease name", LEASE_CHARS_MAX)
+
+
 def lease_name(value: object) -> str:
-    """Validate ``namespace/name`` or ``namespace/name/part``, and return the name that nodes store."""
-    return parse_text(stored_name(value) if isinstance(value, str) else value, "lease name", LEASE_CHARS_MAX)
+    """Validate ``namespace/name`` or ``namespace/name/part``, and return the name that nodes store.
+
+    The namespace ``.`` becomes that of this process.
+    """
+    return full_name(written_name(value))
+
+
+def prefix(value: object, field: str = "prefix") -> str:
+    """Validate the beginning of a name, and replace its ``./``."""
+    return full_name(text(value, field))
 
 
 def declarable_name(value: object) -> str:
     """Like :func:`lease_name`, where a key or shard is not allowed."""
     if isinstance(value, str):
-        parse_declarable_name(value)
+        parse_declarable_name(full_name(value))
     return lease_name(value)
 
 

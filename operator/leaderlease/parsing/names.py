@@ -32,6 +32,8 @@ IDENTITY_CHARS_MAX: Final = TEXT_CHARS_MAX
 LABEL_FORM: Final = (
     f"at most {NAME_CHARS_MAX} lower-case letters, digits and '-', beginning and ending with a letter or digit"
 )
+OWN_NAMESPACE: Final = "./"
+"""Stands for the user's own namespace at the beginning of a name. Nodes never see it."""
 UUID_HINT: Final = "this command prints a new one: cat /proc/sys/kernel/random/uuid"
 
 _NAME_FORM: Final = f"namespace/name, where each part has {LABEL_FORM} (for example shop/billing)"
@@ -62,17 +64,20 @@ def parse_name(name: str) -> tuple[str, str]:
     return namespace, short
 
 
-def stored_name(name: str) -> str:
+def stored_name(name: str, *, may_be_relative: bool = False) -> str:
     """Validate a lease name whose key may be any text, and return the name under which nodes store it (P1).
 
     A key that nodes accept is unchanged, so the result is an alias of the same lock. Any other key becomes its readable
     beginning, ``-``, and the SHA-256 of its UTF-8 bytes.
 
     No result may ever change: two releases would grant the same key to two holders at once.
+
+    With ``may_be_relative``, the name may begin with ``./``, and the result then does, too.
     """
     namespace, _, short = name.partition("/")
     label, slash, key = short.partition("/")
-    if not _LABEL.match(namespace) or not _LABEL.match(label):
+    is_relative = may_be_relative and name.startswith(OWN_NAMESPACE)
+    if not (is_relative or _LABEL.match(namespace)) or not _LABEL.match(label):
         refuse("lease name", name, _NAME_FORM)
     if not slash or _KEY.match(key):
         return name
@@ -81,6 +86,11 @@ def stored_name(name: str) -> str:
     import hashlib  # It is large, and ``leaderlease run`` parses its options before it forks the watchdog.
 
     return f"{namespace}/{label}/{_readable(key) or 'key'}-{hashlib.sha256(key.encode()).hexdigest()}"
+
+
+def in_namespace(name: str, namespace: str) -> str:
+    """Return a name or prefix with ``namespace`` in place of its ``./``, if it has one."""
+    return f"{namespace}/{name.removeprefix(OWN_NAMESPACE)}" if name.startswith(OWN_NAMESPACE) else name
 
 
 def _readable(key: str) -> str:
@@ -112,11 +122,11 @@ def parse_lease(text: str, namespace: str = "") -> str:
     """Return the stored name of a lease from user input.
 
     Args:
-        namespace: The default namespace; if empty, the name must include one.
+        namespace: The namespace of ``name`` and ``./name``; if empty, the name must include one.
     """
     name = text.strip()
-    if namespace and "/" not in name:
-        name = f"{namespace}/{name}"
+    if namespace:
+        name = in_namespace(name, namespace) if "/" in name else f"{namespace}/{name}"
     return stored_name(name)
 
 

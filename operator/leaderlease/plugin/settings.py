@@ -11,7 +11,7 @@ from leaderlease.cli import types
 from leaderlease.cli.connection import TIMEOUT_DEFAULT, TIMEOUT_MAX_S, TIMEOUT_MIN_S
 from leaderlease.cli.output import FORMATS
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.names import LABEL_FORM, is_label, parse_lease
+from leaderlease.parsing.names import LABEL_FORM, OWN_NAMESPACE, in_namespace, is_label, parse_lease
 from leaderlease.parsing.values import refuse, shown
 from leaderlease.plugin.access import TIMEOUT_S
 from leaderlease.plugin.kubectl import Kubectl
@@ -42,6 +42,12 @@ class Settings:
         """Return the namespace of ``-n`` or of the context, or an empty string for ``-A``."""
         return "" if self.all_namespaces else self.namespace or await self.kubectl.namespace()
 
+    async def full_name(self, text: str) -> str:
+        """Return ``text`` with the chosen namespace in place of its ``./``, if it has one."""
+        if not (name := text.strip()).startswith(OWN_NAMESPACE):
+            return text
+        return in_namespace(name, await self._namespace_of(name))
+
     def has_namespace(self, text: str) -> bool:
         """Return whether a name can be read as ``NAMESPACE/NAME`` or ``NAMESPACE/NAME/PART``, given ``-n``."""
         first, _, rest = text.strip().partition("/")
@@ -58,9 +64,12 @@ class Settings:
             refuse("lease name", text, f"NAME or NAMESPACE/NAME, where each part has {LABEL_FORM}")
         if self.has_namespace(name):
             return parse(name)
+        return parse(f"{await self._namespace_of(name)}/{name}")
+
+    async def _namespace_of(self, name: str) -> str:
         if self.all_namespaces:
             raise ConfigError(f"-A cannot be used with the name {shown(name)}; use -n, or begin it with NAMESPACE/")
-        return parse(f"{await self.chosen_namespace()}/{name}")
+        return await self.chosen_namespace()
 
 
 def shared_options(command: Command) -> Command:

@@ -126,3 +126,13 @@ def test_plugin_starts_on_windows_without_the_libraries_of_the_operator(tmp_path
     variables = {**os.environ, "PATH": str(tmp_path), "PYTHONPATH": str(Path(__file__).parents[2])}
     done = subprocess.run([sys.executable, "-c", program, "why", "a/b"], env=variables, capture_output=True, text=True)
     refused(Ran(done.returncode, done.stdout, done.stderr), 69, "kubectl")
+
+
+async def test_dot_is_the_namespace_of_kubectl_and_not_that_of_the_pod(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("POD_NAMESPACE", "other")
+    settings = Settings(namespace="shop")
+    assert await settings.lease(await settings.full_name("./jobs/report")) == "shop/jobs/report"
+
+
+def test_dot_contradicts_all_namespaces(plugin: Cli) -> None:
+    assert "-A cannot be used with the name './jobs'" in plugin("why", "./jobs", "-A").err

@@ -7,15 +7,16 @@ import os
 from pathlib import Path
 from typing import Final
 
+from leaderlease.conventions import namespace
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.files import read_text, shown_path
 
-VARIABLE: Final = "LEADERLEASE_POD_DIR"
+VARIABLE: Final = namespace.VARIABLE_POD_DIRECTORY
 CA: Final = "ca.crt"
 TOKEN: Final = "token"
 ENDPOINTS: Final = "endpoints"
 POD_UID: Final = "pod-uid"
-NAMESPACE: Final = "namespace"
+NAMESPACE: Final = namespace.FILE
 LEASE: Final = "lease"
 FILE_BYTES_MAX: Final = 64 << 10
 
