@@ -34,6 +34,7 @@ DRAIN_STUCK: Final = "DrainStuck"
 JOB_SUCCEEDED: Final = "JobSucceeded"
 JOB_FAILED: Final = "JobFailed"
 JOB_UNFINISHED: Final = "JobUnfinished"
+JOB_IN_FUTURE: Final = "JobInFuture"
 
 # A lease that replaces a Kubernetes Lease.
 API_SERVER_ELECTS: Final = "ApiServerElects"

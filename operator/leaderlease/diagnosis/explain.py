@@ -6,7 +6,7 @@
 - A fact that could not be read is never guessed. The reason is then ``Unknown``.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from typing import Final
 
 from msgspec.structs import replace
@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from leaderlease.diagnosis import causes, commands, endpoints
 from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, workload_causes
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
+from leaderlease.diagnosis.explanation import Candidate, Explanation, Job, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
-from leaderlease.diagnosis.jobs import between_runs, job_of, job_summary
+from leaderlease.diagnosis.jobs import RUNNING, between_runs, job_of, job_summary, trouble_of, troubled, while_running
 from leaderlease.diagnosis.locked_out import with_refused_clients
 from leaderlease.diagnosis.quorum import quorum_cause
 from leaderlease.diagnosis.refusals import relayed_causes
@@ -34,12 +34,13 @@ from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.stalls import unanswered
 from leaderlease.diagnosis.terms import combined
+from leaderlease.parsing.names import split_part
 from leaderlease.parsing.times import format_duration, format_rounded
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.session import Spec
 
 NAMED_MAX: Final = 3
-"""Maximum number of candidates that one message names."""
+"""Maximum number of candidates, or of jobs with the same trouble, that one message names."""
 NODES_SEE_NO_ENDPOINT: Final = (
     "the nodes do not know the pods with a Lease endpoint, because those wait in no queue; "
     "`kubectl leaderlease why` asks them, if you may list pods"
@@ -71,6 +72,10 @@ def explain(facts: Facts) -> Explanation:
     cause, refusals = with_refused_clients(facts, cause)
     if (job := job_of(facts)) is not None:
         cause = replace(cause, message=f"{cause.message}; {job_summary(job, now_ms=facts.now_ms)}")
+        if job.result == RUNNING and not cause.advice:
+            cause = replace(cause, advice=while_running(job))
+    if facts.jobs:
+        cause = replace(cause, message=f"{cause.message}; {_jobs_summary(facts.jobs, facts.now_ms)}")
     if job is not None or (spec is not None and (spec.keys or (facts.part and facts.parts is None))):
         # Nothing is wrong with a pod that does not ask for this job or part, or for any key.
         candidates = [(name, one) for name, one in candidates if one.reason != causes.UNKNOWN]
@@ -94,6 +99,7 @@ def explain(facts: Facts) -> Explanation:
         transitions=without_api_server_time(facts, terms),
         notes=(*facts.notes, *refusals, *_endpoint_notes(facts, cause), *endpoints.gate_notes(facts, cause)),
         job=job,
+        jobs=facts.jobs,
     )
 
 
@@ -178,7 +184,7 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if waiting or lease.is_changing:
         return _electing(facts, waiting)
     if (job := job_of(facts)) is not None:
-        return _despite(between_runs(job), candidates)
+        return _despite(between_runs(job, facts.now_ms), candidates)
     return _candidates_cause(facts, lease, candidates)
 
 
@@ -207,7 +213,7 @@ def _part_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if waiting or lease.is_changing:
         return _electing(facts, waiting)
     if (job := job_of(facts)) is not None:
-        return _despite(between_runs(job), candidates)
+        return _despite(between_runs(job, facts.now_ms), candidates)
     return _despite(Cause(causes.FREE, f"nobody holds or waits for this {'key' if spec.keys else 'seat'}"), candidates)
 
 
@@ -233,7 +239,18 @@ def _set_cause(facts: Facts, lease: LeaseFacts, spec: Spec, candidates: Named) -
         # The operator's message has its own summary.
         return cause if cause is facts.reported else replace(cause, message=f"{summary}; {cause.message}")
     listing = () if lease.is_copy else ("To list the holders", commands.own(facts, "get", facts.name))
+    if facts.jobs and (names := troubled(facts.jobs, facts.now_ms)):
+        listing = ("To look at one of these jobs", commands.own(facts, "why", names[0]))
     return _despite(Cause(causes.HEALTHY, summary, *listing), candidates)
+
+
+def _jobs_summary(jobs: dict[str, Job], now_ms: int) -> str:
+    """Count the jobs of a set, and name some that need attention. A retired job stays failed, so no reason changes."""
+    keys: defaultdict[str, list[str]] = defaultdict(list)
+    for name in troubled(jobs, now_ms):
+        keys[trouble_of(jobs[name], now_ms)].append(split_part(name)[1])
+    troubles = (f"{len(named)} {trouble} ({_listed(named)})" for trouble, named in sorted(keys.items()))
+    return ", ".join([f"it has {counted(len(jobs), 'job')}", *troubles])
 
 
 def _holdings(spec: Spec, parts: Parts | None) -> str:

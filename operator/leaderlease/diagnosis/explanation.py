@@ -63,6 +63,11 @@ class JobListing(msgspec.Struct, frozen=True):
     jobs: dict[str, Job] = {}
     note: str = ""
 
+    @property
+    def if_known(self) -> dict[str, Job] | None:
+        """The jobs, or None if they could not be listed, so that no program takes that for an empty list."""
+        return None if self.note else self.jobs
+
 
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     """Who holds a lease, or why nobody does.
@@ -76,6 +81,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
         transitions: The recent terms, newest first.
         notes: Facts that could not be read, and why.
         job: None unless a scheduled job with this name is known to have started.
+        jobs: The jobs of a set of keys, by name. None for other leases, or if they could not be listed.
     """
 
     name: str
@@ -89,3 +95,4 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     transitions: tuple[Term, ...] = ()
     notes: tuple[str, ...] = ()
     job: Job | None = None
+    jobs: dict[str, Job] | None = None

@@ -3,7 +3,7 @@
 import msgspec
 
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.explanation import Leader, Term
+from leaderlease.diagnosis.explanation import Job, Leader, Term
 from leaderlease.diagnosis.sets import Parts
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec, Transition
@@ -216,6 +216,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         lease: None if the lease could not be read. A part has the declaration of its set.
         parts: The holders in a set, or in the set of a shard. None if they are unknown.
         record: The record of a scheduled job with this name. None if it is unknown.
+        jobs: The jobs of a set of keys. None if they are unknown.
         wanted: The declaration that the LeaderLease asks for, if that is known.
         nodes: The nodes that were asked.
         unasked: The members whose candidates are unknown.
@@ -243,6 +244,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     lease: LeaseFacts | None = None
     parts: Parts | None = None
     record: JobRecord | None = None
+    jobs: dict[str, Job] | None = None
     wanted: Spec | None = None
     nodes: tuple[NodeFacts, ...] = ()
     unasked: tuple[str, ...] = ()

@@ -104,4 +104,6 @@ async def test_plugin_shows_the_job_to_a_viewer(tmp_path: Path, monkeypatch: pyt
             await admin.declare("shop/jobs", keys=True)
             await _start(admin, "shop/jobs/report")
         answer = await explain_in_cluster(Kubectl(), "shop/jobs/report", connect)
+        of_set = await explain_in_cluster(Kubectl(), "shop/jobs", connect)
     assert (answer.reason, answer.job and answer.job.starts) == ("JobUnfinished", 1)
+    assert of_set.jobs == {"shop/jobs/report": answer.job}

@@ -1,0 +1,32 @@
+"""The table of scheduled jobs that ``get`` and ``why`` print."""
+
+import time
+from typing import Final
+
+import click
+
+from leaderlease.cli.output import Table, age, show_table
+from leaderlease.diagnosis.explanation import Job
+from leaderlease.diagnosis.jobs import AHEAD_MS, is_ahead, troubled
+from leaderlease.wire.session.periods import shown_period
+
+JOBS_SHOWN: Final = 20
+"""How many jobs a summary shows. JSON and YAML have all."""
+
+
+def show_jobs(jobs: dict[str, Job], *, is_summary: bool) -> None:
+    """Print jobs by name. A summary is short, and begins with those that need attention."""
+    now_ms = round(time.time() * 1_000)
+    names = list(dict.fromkeys([*troubled(jobs, now_ms), *jobs]))[:JOBS_SHOWN] if is_summary else list(jobs)
+    columns = ("JOB", "RESULT", "PERIOD", "LAST SUCCESS", "RAN AT")
+    show_table(Table(columns, [_row(name, jobs[name], now_ms) for name in names], shrinking=("RAN AT",), together=2))
+    if len(jobs) > len(names):
+        click.echo(f"and {len(jobs) - len(names)} more, which -o yaml and `get` of their set list")
+
+
+def _row(name: str, job: Job, now_ms: int) -> tuple[str, ...]:
+    period = shown_period(job.period_start_ms // 1_000) + (" (in the future)" if is_ahead(job, now_ms) else "")
+    success = "never" if job.succeeded_at_ms is None else f"{age(job.succeeded_at_ms)} ago"
+    if job.succeeded_at_ms is not None and job.succeeded_at_ms > now_ms + AHEAD_MS:
+        success = "in the future"
+    return (name, job.result, period, success, job.ran_at)
