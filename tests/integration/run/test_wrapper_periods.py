@@ -2,6 +2,8 @@
 
 import signal
 import time
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -110,10 +112,35 @@ def test_permanent_lock_is_refused_and_not_left_held(runs: Runs, is_declared: bo
     names(err, runs.lease, "permanent lock")
 
 
+def test_expression_gives_the_command_its_tick_on_a_system_without_time_zones(runs: Runs, monkeypatch) -> None:
+    monkeypatch.setenv("PYTHONTZPATH", "")
+    tick = datetime.now(ZoneInfo("Asia/Kolkata")).replace(second=0, microsecond=0) - timedelta(hours=2)
+    options = ("--quiet", "--once-per", f"{tick:%M %H * * %w}", "--timezone", "Asia/Kolkata")
+    first, second = (end(runs.start(*SHELL, "echo $LEASE_PERIOD", options=options)) for _ in range(2))
+    assert first == (0, f"{tick.timestamp():.0f}\n", "")
+    assert second[:2] == (0, "")
+    names(second[2], "skipped", "zone")
+
+
+def test_wrapper_waits_for_the_result_of_a_command_that_may_start_at_most_once(runs: Runs, tmp_path) -> None:
+    options, gate = (*DAILY, "--at-most-once"), tmp_path / "gate"
+    next_line(runs.start(*SHELL, f"echo began; until [ -e {gate} ]; do sleep 0.05; done", options=options))
+    second = runs.start("false", options=options)
+    until("the second waits", lambda: runs.ask(lambda client: client.get(runs.lease)).candidates)
+    gate.touch()
+    assert end(second) == (0, "", "")
+
+
 @pytest.mark.parametrize(
-    ("options", "words"), [(("--once-per", "29d"), ("29d", "28d")), (("--at-most-once",), ("--at-most-once",))]
+    ("options", "words"),
+    [
+        (("--once-per", "29d"), ("--once-per", "29d", "28d")),
+        (("--once-per", "@daily"), ("--timezone", "@daily")),
+        (("--at-most-once",), ("--at-most-once", "--once-per")),
+        (("--timezone", "UTC"), ("--timezone", "--once-per")),
+    ],
 )
 def test_bad_options_are_refused(runs: Runs, options, words) -> None:
     code, _, err = end(runs.start("true", options=options))
     assert code == 2
-    names(err, "--once-per", *words)
+    names(err, *words)

@@ -2,13 +2,14 @@
 
 import asyncio
 import logging
+from datetime import UTC
 from types import SimpleNamespace
 
 import pytest
 
 import leaderlease
 from leaderlease.client import periods
-from leaderlease.client.core.ticks import Length
+from leaderlease.client.core.ticks import Cron, Length
 from leaderlease.client.periods import Job, JobCall
 from leaderlease.client.queries import read_record
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
@@ -31,11 +32,12 @@ def wall_clock(monkeypatch):
 
 
 class Caller:
-    def __init__(self, cluster, identity="x", *, length_s=HOUR_S, wait_s=None, is_exiting=False) -> None:
+    def __init__(self, cluster, identity="x", *, length_s=HOUR_S, cron=None, is_exiting=False, **settings) -> None:
         self.client = leaderlease.connect([endpoint(member) for member in cluster.nodes])
         cluster._clients.append(self.client)
         self.told: list[tuple[int, str]] = []
-        job = Job(name=NAME, identity=identity, schedule=Length(length_s), wait_s=wait_s, at_most_once=False)
+        schedule = Length(length_s) if cron is None else Cron(cron, UTC)
+        job = Job(name=NAME, identity=identity, schedule=schedule, **{"at_most_once": False, **settings})
         self.call = JobCall(job, self.client, lambda *line: self.told.append(line), is_exiting=lambda: is_exiting)
         self.began = asyncio.create_task(self.call.begin())
 
@@ -171,6 +173,128 @@ def test_calls_in_exiting_processes_take_over_only_if_no_other_call_does() -> No
         for task in waiting:
             task.cancel()
         await asyncio.wait(waiting)
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("fault", ["no majority", "held"])
+def test_late_call_of_an_expression_ends_before_the_next_tick(fault) -> None:
+    async def scenario(cluster):
+        admin = await declared(cluster)
+        await asyncio.sleep(-now_s() % 60 + 20)
+        next_s = now_s() + 40
+        await admin.acquire(NAME, "elector")
+        if fault == "no majority":
+            lose_majority(cluster)
+        with pytest.raises((TimeoutError, LeaderLeaseError)):
+            await Caller(cluster, cron="* * * * *").began
+        assert next_s - 3.1 <= now_s() < next_s
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("wait_s", "end_s"), [(None, 57), (HOUR_S, 30 + 57)])
+def test_outage_during_the_wait_ends_a_call_before_a_whole_length_unless_its_wait_was_chosen(wait_s, end_s) -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        await Caller(cluster, length_s=60).began
+        began_s = now_s()
+        second = Caller(cluster, "y", length_s=60, wait_s=wait_s)
+        await asyncio.sleep(30)
+        lose_majority(cluster)
+        with pytest.raises(LeaderLeaseError):
+            await second.began
+        assert now_s() - began_s == pytest.approx(end_s, abs=2.5)
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("at_most_once", "starts"), [(True, 1), (False, 3)])
+def test_call_does_not_wait_for_the_last_start_and_warns_only_if_that_has_ended(at_most_once, starts) -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        for _ in range(starts - 1):
+            await (await Caller(cluster).began).release()
+        lease = await Caller(cluster, at_most_once=at_most_once).began
+        beside = Caller(cluster, "y", at_most_once=at_most_once)
+        assert await asyncio.wait_for(beside.began, 1) is None
+        assert [level for level, _ in beside.told] == [logging.INFO]
+        await lease.release()
+        after = Caller(cluster, "z", at_most_once=at_most_once)
+        assert await asyncio.wait_for(after.began, 1) is None
+        (warning,) = after.warnings
+        names(warning, "without a result")
+
+    simulate(scenario)
+
+
+def test_waiting_calls_return_soon_after_another_has_used_the_last_start() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        callers = [Caller(cluster, name, at_most_once=True) for name in "xyz"]
+        leases = await asyncio.wait_for(asyncio.gather(*(one.began for one in callers)), periods.LOOK_S + 1)
+        assert leases.count(None) == 2
+        assert [one.warnings for one in callers] == [[], [], []]
+
+    simulate(scenario)
+
+
+def test_call_that_needs_the_result_waits_for_the_last_start() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        first = Caller(cluster, at_most_once=True)
+        lease = await first.began
+        second = Caller(cluster, "y", at_most_once=True, needs_result=True)
+        await asyncio.sleep(10)
+        await first.call.finish(lease, is_success=True)
+        assert await second.began is None
+        assert second.call.record.step == SUCCEEDED
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("cron", "late_s", "warns"), [("0 * * * *", 295, 0), ("0 * * * *", 305, 1), (None, 305, 0)])
+def test_call_that_is_skipped_long_after_its_tick_doubts_the_expression(monkeypatch, cron, late_s, warns) -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        monkeypatch.setattr(periods.time, "time", lambda: late_s)
+        first = Caller(cluster, cron=cron)
+        await first.call.finish(await first.began, is_success=True)
+        second = Caller(cluster, "y", cron=cron)
+        assert await second.began is None
+        assert (first.warnings, len(second.warnings)) == ([], warns)
+        for warning in second.warnings:
+            names(warning, "5m5s", "expression", "zone")
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("ahead_s", "is_in_future"), [(60, False), (240, True)])
+def test_skipped_call_says_that_the_recorded_period_is_in_the_future(monkeypatch, ahead_s, is_in_future) -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        with monkeypatch.context() as patch:
+            patch.setattr(periods.time, "time", lambda: now_s() + ahead_s)
+            ahead = Caller(cluster, length_s=60)
+        await ahead.began
+        caller = Caller(cluster, "y", length_s=60)
+        assert await caller.began is None
+        (warning,) = caller.warnings
+        assert ("in the future" in warning) == is_in_future
+
+    simulate(scenario)
+
+
+def test_call_that_waits_for_the_run_of_an_earlier_period_says_how_to_end_it() -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        await Caller(cluster, "hung", length_s=60).began
+        await asyncio.sleep(60)
+        caller = Caller(cluster, "y", length_s=60)
+        with pytest.raises(TimeoutError):
+            await caller.began
+        (warning,) = caller.warnings
+        names(warning, "hung", "stopping its process")
 
     simulate(scenario)
 

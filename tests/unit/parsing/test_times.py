@@ -31,6 +31,7 @@ from support.refusals import names, raises
         ("1h", 3_600_000),
         ("0.5h", 1_800_000),
         ("0.25h1m1s1ms", 961_001),
+        ("0.01d", 864_000),
         ("never", None),
         (None, None),
         (3, 3_000),
