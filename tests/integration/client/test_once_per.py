@@ -1,12 +1,14 @@
 """``once_per`` against a real node: which calls run, what each returns or raises, and what stays open."""
 
 import asyncio
+import contextlib
 import contextvars
 import gc
 import inspect
 import itertools
 import logging
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -111,6 +113,20 @@ def test_job_runs_once_in_each_period_and_leaves_nothing_open(job, admin, name, 
     assert not [one for one in caplog.records if one.levelno >= logging.WARNING]
     with raises(LeaseLost, name):
         first.check()
+
+
+def test_only_the_first_call_of_a_process_tries_an_endpoint_that_does_not_answer(job, admin, clock):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        call = job(endpoints=[f"127.0.0.1:{silent.getsockname()[1]}", admin.endpoint])
+        assert call(lambda: "first") == "first"
+        silent.setblocking(False)
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                silent.accept()[0].close()
+        clock.now_s += HOUR_S
+        assert call(lambda: "second") == "second"
+        with pytest.raises(BlockingIOError):
+            silent.accept()
 
 
 def test_failure_reaches_its_caller_and_ends_the_period(job, name, caplog, monkeypatch):
