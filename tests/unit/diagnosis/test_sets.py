@@ -89,6 +89,14 @@ def test_refusal_of_new_keys_leads_to_a_compaction() -> None:
     assert "quorum compact" in explained(lease=KEYS, parts=NOBODY, applicants=(refused,)).command
 
 
+def test_refusal_of_a_new_job_leads_to_another_declaration_because_a_compaction_keeps_records() -> None:
+    refused = (Applicant("alice", refusal="no room", cause="NotAdmitted", field="jobs"),)
+    of_set = explained(lease=KEYS, parts=NOBODY, applicants=refused)
+    undeclared = explained(lease=LeaseFacts(spec=None, is_automatic=True), applicants=refused)
+    assert (of_set.command, "another set" in of_set.advice) == ("", True)
+    assert (undeclared.reason, "Declare this lease" in undeclared.advice) == ("NotAdmitted", True)
+
+
 def test_of_very_many_holders_all_are_counted_and_some_are_listed() -> None:
     found = explained(lease=KEYS, parts=Parts({Leader(f"job-{number}"): 1 for number in range(1_000)}))
     assert ("1000 keys" in found.message, len(found.candidates)) == (True, OWNERS_MAX)
