@@ -163,7 +163,9 @@ def test_j4_set_has_at_most_1000_records_and_those_continue() -> None:
     cluster = with_declaration(KEYS)
     fill(cluster, f"{NAME}/job-", 1_000)
     for member in (1, 2):
-        refused(ask(cluster, 1, name=f"{NAME}/another", at=member), "refused", (NAME, "1,000", "another name"))
+        failed = ask(cluster, 1, name=f"{NAME}/another", at=member)
+        refused(failed, "refused", (NAME, "1,000", "another name", "tenant"))
+        assert (failed.cause, failed.field) == (CauseCode.NOT_ADMITTED, "jobs")
     assert len(stored_jobs(cluster)) == 1_000
     assert ask(cluster, 2, name=f"{NAME}/job-0") == JobRecord(START_S, 2)
 

@@ -6,8 +6,8 @@
   estimate is reported until the samples span ``SPAN_MIN_US``.
 - The measurement restarts after a disconnect, because the member may come back on another machine.
 
-These statistics are for monitoring only. They show whether clock drift stays within the bound rho that leases rely on
-(protocol, section 4).
+These statistics decide nothing about a lease. They show whether clock drift stays within the bound rho that leases rely
+on (protocol, section 4).
 """
 
 from collections import deque
@@ -35,6 +35,13 @@ class ClockSample(NamedTuple):
     at_us: int
     offset_us: float
     doubt_us: float
+
+
+class WallSample(NamedTuple):
+    """When a ping was sent, and the peer's wall clock minus the local monotonic clock, if the peer has named it."""
+
+    asked_us: int
+    offset_ms: float | None
 
 
 class RateError(NamedTuple):
@@ -89,15 +96,17 @@ class PeerStats:
         disputed: The nodes that only one of this node and the peer reached, at both of the peer's last two answers. One
             answer is not enough, because two nodes never notice a start or a failure at the same time.
         is_stalled: Whether the peer's last answer reported a stalled disk.
+        wall: The peer's last timely answer, even if the peer has disconnected since.
     """
 
-    __slots__ = ("_differences", "clock", "disconnects", "disputed", "is_stalled", "round_trip_seconds")
+    __slots__ = ("_differences", "clock", "disconnects", "disputed", "is_stalled", "round_trip_seconds", "wall")
 
     def __init__(self) -> None:
         self.round_trip_seconds = Durations(ROUND_TRIP_S)
         self.disconnects = 0
         self.clock = ClockRate()
         self.is_stalled = False
+        self.wall: WallSample | None = None
         self.disputed: frozenset[str] = frozenset()
         self._differences: frozenset[str] = frozenset()
 
@@ -106,10 +115,12 @@ class PeerStats:
         self.disputed = differences & self._differences
         self._differences = differences
 
-    def answered(self, sent_us: int, received_us: int, peer_us: int) -> None:
-        """Record the round-trip time and clock sample from a ping response."""
+    def answered(self, sent_us: int, received_us: int, peer_us: int, wall_ms: int | None = None) -> None:
+        """Record the round-trip time and clock samples from a ping response."""
         self.round_trip_seconds.observe(max(0, received_us - sent_us) / 1e6)
         self.clock.observe(sent_us, received_us, peer_us)
+        if received_us - sent_us <= TRIP_MAX_US:
+            self.wall = WallSample(sent_us, None if wall_ms is None else wall_ms - (sent_us + received_us) / 2_000)
 
     def disconnected(self) -> None:
         """Record that the connection to the peer was lost, and restart the clock drift measurement."""
