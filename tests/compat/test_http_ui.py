@@ -1,11 +1,15 @@
 """``leaderlease ui`` has the routes that it had in the latest release. The manual promises no keys below ``/api/``."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from compat.mixed import LATEST, mixed_quorum
+from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
-from support.ui import Ui
+from support.releases import unpack
+from support.ui import Tab, Ui
 
 ROUTES = [
     ("GET", "/", 200, "text/html"),
@@ -34,3 +38,16 @@ def test_status_code_and_media_type_of_each_route_are_backward_compatible(
 ) -> None:
     reply = ui.request(path, method)
     assert (reply.status, reply.headers["content-type"].partition(";")[0]) == (status, media_type), reply.text
+
+
+def test_page_shows_the_leases_of_older_nodes_and_says_that_jobs_need_an_upgrade(tmp_path: Path) -> None:
+    with (
+        mixed_quorum(tmp_path, [unpack(LATEST)]) as quorum,
+        blocking.connect(quorum.endpoints) as client,
+        Ui(tmp_path, quorum.endpoints) as ui,
+    ):
+        client.declare("ui/jobs", keys=True)
+        tab = Tab(ui)
+        tab.until("live", lambda: "ui/jobs" in tab.leases)
+        assert "list of jobs needs an upgrade" in tab.state["leases_note"]
+        assert "list of jobs needs an upgrade" in "".join(ui.why("ui/jobs", "Healthy")["notes"])

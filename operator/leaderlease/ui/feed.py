@@ -7,12 +7,14 @@
   whenever the node is behind the table, a majority is asked about that lease.
 - A request that the nodes have refused is not repeated, because they count refusals.
 - The parts of a set are counted with each list. They are not watched, because keys can change at any rate.
+- So are the jobs, with one request for all sets. Only the counts go into the table.
 - A frozen node sends no changes. So the table is not current while its node is late, or too many others are.
 """
 
 import asyncio
 import contextlib
 import time
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import chain
 from typing import Final
@@ -20,11 +22,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.client.sdk import Client
+from leaderlease.diagnosis.jobs import FAILED, UNFINISHED, is_ahead, read_jobs
 from leaderlease.diagnosis.sets import read_parts
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
+from leaderlease.parsing.names import split_part
 from leaderlease.paxos.majority import majority
 from leaderlease.ui.probe import Probe
-from leaderlease.ui.table import LEASES_MAX, Row, SetRow, Table
+from leaderlease.ui.table import LEASES_MAX, JobCounts, Row, SetRow, Table
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
 from leaderlease.wire.spec import Spec
 
@@ -66,6 +70,7 @@ class TableFeed:
         self._probes = probes
         self._own_prefix = own_prefix
         self._refusal_of_declarations = ""
+        self._note_on_jobs = ""
         self._cluster = ""
         self._listed: tuple[Probe, float] | None = None
         self._needs_list = asyncio.Event()
@@ -89,6 +94,8 @@ class TableFeed:
             notes.append(f"Only leases whose names begin with {self.prefix} are listed.")
         if self._refusal_of_declarations:
             notes.append(f"Leases that have never been held are not listed: {self._refusal_of_declarations}.")
+        if note := self._note_on_jobs:
+            notes.append(f"{note[0].upper()}{note[1:]}.")
         if self._table.is_full:
             notes.append(f"Only {LEASES_MAX} leases are listed.")
         return notes
@@ -193,18 +200,19 @@ class TableFeed:
                 infos[other.name] = other
                 self._needs_list.set()
         specs = await self._read_declarations(client)
-        sets = await _count_parts(client, specs)
+        jobs, sets_of_jobs = await self._count_jobs(client)
+        sets = sets_of_jobs | await _count_parts(client, specs)
         behind = [name for name, info in infos.items() if self._is_behind(name, info, version)]
         for name in behind[:READS_MAX]:
             infos[name] = await client.get(name)
         if kept := set(behind[READS_MAX:]):
             self._needs_list.set()
-        for name in sorted(table.rows.keys() | infos.keys() | specs.keys()):
+        for name in sorted(table.rows.keys() | infos.keys() | specs.keys() | jobs.keys()):
             known, info, spec = table.rows.get(name), infos.get(name), specs.get(name)
             if known is not None and (name in kept or table.version_of(name) > version):
-                table.put(_with_settings(known, info, spec, sets.get(name)))
-            elif info is not None or spec is not None:
-                table.put(_with_settings(_listed(name, info, known), info, spec, sets.get(name)))
+                table.put(_with_settings(known, info, spec, sets.get(name), jobs.get(name)))
+            elif info is not None or spec is not None or name in jobs:
+                table.put(_with_settings(_listed(name, info, known), info, spec, sets.get(name), jobs.get(name)))
             elif known is not None:
                 table.remove(name)
         self._cluster = cluster
@@ -232,6 +240,20 @@ class TableFeed:
             except LeaseRefused as error:
                 self._refusal_of_declarations = str(error)
         return {}
+
+    async def _count_jobs(self, client: Client) -> tuple[dict[str, JobCounts], dict[str, SetRow]]:
+        """Return the counts for each row with jobs, and the sets among them: a pod cannot list declarations."""
+        listing = await read_jobs(client, self.prefix)
+        self._note_on_jobs = listing.note
+        results: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        now_ms = round(time.time() * 1_000)
+        for name, job in listing.jobs.items():
+            results[split_part(name)[0]]["ahead" if is_ahead(job, now_ms) else job.result] += 1
+        counts = {
+            name: JobCounts(total=one.total(), failed=one[FAILED], unfinished=one[UNFINISHED], ahead=one["ahead"])
+            for name, one in results.items()
+        }
+        return counts, {name: SetRow(0) for name in counts if name not in listing.jobs}
 
 
 async def _count_parts(client: Client, specs: dict[str, Spec]) -> dict[str, SetRow]:
@@ -281,12 +303,15 @@ def _listed(name: str, info: LeaseInfo | None, known: Row | None) -> Row:
     return Row(name, holder=holder, term=info.term, since_ms=since_ms, is_in_lock_delay=info.is_in_lock_delay)
 
 
-def _with_settings(row: Row, info: LeaseInfo | None, spec: Spec | None, parts: SetRow | None) -> Row:
-    """Add the mode, the parts of a set, and the duration of the current grant or else of the declaration."""
+def _with_settings(
+    row: Row, info: LeaseInfo | None, spec: Spec | None, parts: SetRow | None, jobs: JobCounts | None
+) -> Row:
+    """Add the mode, the parts of a set, the jobs, and the duration of the current grant or else of the declaration."""
     source = (info or spec) if row.holder else (spec or info)
     return replace(
         row,
         duration_ms=source.duration_ms if source is not None else row.duration_ms,
         is_paused=spec is not None and spec.mode == "Paused",
         parts=parts,
+        jobs=jobs,
     )

@@ -35,6 +35,19 @@ class SetRow(msgspec.Struct, frozen=True, gc=False):
     by_shard: tuple[str, ...] = ()
 
 
+class JobCounts(msgspec.Struct, frozen=True, gc=False):
+    """The scheduled jobs of a set, or the job of a single lease, by the result of their latest period.
+
+    Attributes:
+        ahead: The jobs whose latest period lies in the future, whatever its result.
+    """
+
+    total: int
+    failed: int
+    unfinished: int
+    ahead: int
+
+
 class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """One lease or set. It has the holder's name only, because the nonce would allow a reader to release a lease.
 
@@ -52,6 +65,7 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     is_paused: bool = False
     is_in_lock_delay: bool = False
     parts: SetRow | None = None
+    jobs: JobCounts | None = None
 
 
 class Batch(msgspec.Struct, frozen=True):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from integration.node.test_auth import Secured
-from leaderlease import blocking
+from leaderlease import blocking, once_per
 from support import messages as said
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S, until
@@ -51,6 +51,20 @@ def test_pod_sees_its_own_namespace_and_is_told_what_is_left_out(secured: Secure
         error = until("the refusal arrives", lambda: ui.request("/api/why?name=bank/vault").json["error"])
         assert said.OWN_NAMESPACE in error
         assert text not in "".join([*tab.received, str(explanation), error, ui.output])
+
+
+@pytest.mark.slow
+def test_pod_sees_the_jobs_of_its_own_namespace(secured: Secured, tmp_path: Path) -> None:
+    tls = (secured.cert, secured.key, secured.ca)
+    with blocking.connect(secured.quorum.endpoints, tls=tls, timeout=PATIENCE_S) as admin:
+        for name in ("shop/jobs", "bank/jobs"):
+            admin.declare(name, keys=True)
+            once_per("1h", f"{name}/of-the-page", endpoints=secured.quorum.endpoints, tls=tls)(time.time)()
+    with serve(secured, tmp_path, token(now_s=time.time())) as ui:
+        tab = Tab(ui)
+        tab.until("live")
+        assert {name: row["jobs"]["total"] for name, row in tab.leases.items() if "parts" in row} == {"shop/jobs": 1}
+        assert list(ui.why("shop/jobs", "Healthy")["jobs"]) == ["shop/jobs/of-the-page"]
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-// Numbers and times as people read them.
+// Numbers, times and addresses as people read them.
 
 export const NOTHING = "–";
 
@@ -33,6 +33,10 @@ function wholeSpan(ms) {
   const [[unit, size], [smallUnit, smallSize] = []] = UNITS.slice(first);
   const rest = smallUnit ? Math.floor((seconds % size) / smallSize) : 0;
   return `${Math.floor(seconds / size)} ${unit}${rest ? ` ${rest} ${smallUnit}` : ""}`;
+}
+
+export function addressOf(name) {
+  return `#/leases/${encodeURIComponent(name).replaceAll("%2F", "/")}`;
 }
 
 export function latency(ms) {

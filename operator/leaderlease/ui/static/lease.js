@@ -1,6 +1,8 @@
-// One lease: the answer of `why`, the owners of its shards, its candidates and its terms.
+// One lease: the answer of `why`, its jobs or the owners of its shards, its candidates and its terms.
 
 import { badge, h, patch, sentence, table } from "./dom.js";
+import { addressOf } from "./format.js";
+import { isTroubled, jobTable, jobsOf } from "./jobs.js";
 import { Poll } from "./poll.js";
 import { terms } from "./timeline.js";
 
@@ -14,6 +16,7 @@ export class LeasePane {
   #name = "";
   #answer = null;
   #copied = "";
+  #jobFilter = "";
 
   constructor(element, store, onChange) {
     this.element = element;
@@ -21,7 +24,7 @@ export class LeasePane {
     this.#poll = new Poll({
       address: () => `/api/why?name=${encodeURIComponent(this.#name)}`,
       take: (answer, isOk) => {
-        this.#answer = answer;
+        this.#answer = { ...answer, jobs: jobsOf(answer) };
         // A name that is invalid stays so.
         if (!isOk) this.#poll.stop();
       },
@@ -31,6 +34,10 @@ export class LeasePane {
     element.addEventListener("click", (event) => {
       if (event.target.matches(".copy")) this.#copy();
     });
+    element.addEventListener("input", (event) => {
+      this.#jobFilter = event.target.value;
+      this.draw();
+    });
   }
 
   /** Shows the named lease, or nothing if the name is empty. */
@@ -38,6 +45,7 @@ export class LeasePane {
     this.#name = name;
     this.#answer = null;
     this.#copied = "";
+    this.#jobFilter = "";
     this.element.hidden = !name;
     this.element.scrollTop = 0;
     if (name) this.#poll.start();
@@ -46,13 +54,14 @@ export class LeasePane {
 
   draw() {
     if (!this.#name) return;
-    const { explanation, error, is_current } = this.#answer ?? {};
+    const { explanation, error, is_current, jobs } = this.#answer ?? {};
     const { phase } = this.#store;
     const isContradicted = SOUND.includes(explanation?.reason) && ["unavailable", "unreachable"].includes(phase);
     const isCurrent = Boolean(is_current) && this.#poll.contact === "fresh" && phase !== "offline" && !isContradicted;
     // Each part keeps its place, so that a part that appears does not take the focus from a later one.
     const parts = explanation
-      ? [this.#verdict(explanation, isCurrent), shards(this.#store.leases.get(this.#name), phase === "live"),
+      ? [this.#verdict(explanation, jobs, isCurrent), jobTable(jobs, this.#jobFilter, isCurrent),
+        shards(this.#store.leases.get(this.#name), phase === "live"),
         candidates(explanation, isCurrent), terms(explanation, isCurrent),
         explanation.notes.map((note) => h("p.note", {}, sentence(note)))]
       : [error ? h("p.verdict.bad", {}, sentence(error)) : h("p.muted", {}, "Waiting for the answer…")];
@@ -63,8 +72,9 @@ export class LeasePane {
       parts.map((part) => h("div.lease-part", {}, part)));
   }
 
-  #verdict({ reason, message, advice, command }, isCurrent) {
-    const tone = !isCurrent ? "quiet" : SOUND.includes(reason) ? "good" : "warn";
+  #verdict({ reason, message, advice, command }, jobs, isCurrent) {
+    const isSound = SOUND.includes(reason) && !jobs.some(isTroubled);
+    const tone = !isCurrent ? "quiet" : isSound ? "good" : "warn";
     const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
     return h(`div.verdict.${tone}`, {},
       h("p.reason", { role: "status" }, badge(tone, isCurrent ? reason : "Out of date")),
@@ -86,10 +96,6 @@ export class LeasePane {
       getSelection().selectAllChildren(this.element.querySelector(".command code"));
     }
   }
-}
-
-export function addressOf(name) {
-  return `#/leases/${encodeURIComponent(name).replaceAll("%2F", "/")}`;
 }
 
 function shards(lease, isLive) {

@@ -1,16 +1,17 @@
 // The view "Leases": the filters, the list, and one open lease beside it.
 
 import { badge, h, patch } from "./dom.js";
-import { NOTHING, count, plural, since, span } from "./format.js";
-import { LeasePane, addressOf } from "./lease.js";
+import { NOTHING, addressOf, count, plural, since, span } from "./format.js";
+import { LeasePane } from "./lease.js";
 import { List } from "./list.js";
 
 const FILTERS = [
   ["All", () => true],
   ["Held", (lease) => lease.holder !== "" || lease.parts?.held > 0],
   ["No leader", (lease) => (lease.parts ? lacksOwners(lease.parts) : lease.holder === "")],
-  ["Never held", (lease) => lease.term === 0 && !lease.parts],
+  ["Never held", (lease) => lease.term === 0 && !lease.parts && !lease.jobs],
   ["Paused", (lease) => lease.is_paused],
+  ["With failed jobs", hasFailedJobs],
 ];
 const TAIL_CHARS = 5;
 const LEASE_NAME = /^[^/\s]+\/[^/\s]+(\/.+)?$/s;
@@ -76,6 +77,11 @@ export class LeasesView {
     const groups = FILTERS.map(([, test]) => matching.filter(test));
     this.#states.querySelectorAll(".count").forEach((element, index) => patch(element, count(groups[index].length)));
     this.#list.items = this.#shown = groups[this.#states.querySelector(":checked").value];
+    // The last filter appears only if it finds something, so that it catches the eye.
+    const failures = this.#states.lastChild;
+    failures.classList.toggle("bad", groups.at(-1).length > 0);
+    failures.hidden = !groups.at(-1).length && !failures.control.checked;
+    this.#grid.classList.toggle("has-failed-jobs", groups.at(-1).length > 0);
     const highest = matching.reduce((term, lease) => Math.max(term, lease.term), 0);
     this.#grid.style.setProperty("--term-digits", String(highest).length);
     this.#grid.classList.toggle("has-sets", matching.some((lease) => lease.parts));
@@ -100,9 +106,10 @@ export class LeasesView {
   #onKey(event) {
     if (this.#view.hidden || event.altKey || event.ctrlKey || event.metaKey) return;
     const isTyping = event.target === this.#text;
-    if (event.key === "/" && !isTyping) this.#text.focus();
+    const isInField = event.target.type === "search";
+    if (event.key === "/" && !isInField) this.#text.focus();
     else if (isTyping && (event.key === "ArrowDown" || event.key === "Enter")) this.#grid.focus();
-    else if (event.key === "Escape" && this.#openName && !(isTyping && this.#text.value)) location.hash = "#/leases";
+    else if (event.key === "Escape" && this.#openName && !(isInField && event.target.value)) location.hash = "#/leases";
     else return;
     event.preventDefault();
   }
@@ -149,6 +156,17 @@ function lacksOwners({ shards, held }) {
   return held !== null && held < shards;
 }
 
+function hasFailedJobs({ jobs }) {
+  return jobs !== null && jobs.failed + jobs.unfinished + jobs.ahead > 0;
+}
+
+function stateOfJobs({ total, failed, unfinished, ahead }) {
+  const troubles = [[failed, "failed"], [unfinished, "unfinished"], [ahead, "in the future"]].filter(([number]) => number);
+  if (!troubles.length) return badge("good", plural(total, "job"));
+  const text = troubles.map(([number, what], index) => `${index ? count(number) : plural(number, "job")} ${what}`).join(", ");
+  return h("span", { title: text }, badge(failed ? "bad" : "warn", text));
+}
+
 function stateOfSet({ parts, is_paused }) {
   const { shards, held, has_more } = parts;
   if (is_paused) return badge("quiet", "Paused");
@@ -158,6 +176,8 @@ function stateOfSet({ parts, is_paused }) {
 }
 
 function stateOf(lease) {
+  const isBetweenRuns = lease.jobs && !(lease.holder || lease.parts?.held || lease.is_paused || lease.is_in_lock_delay);
+  if (isBetweenRuns || hasFailedJobs(lease)) return stateOfJobs(lease.jobs);
   if (lease.parts) return stateOfSet(lease);
   if (lease.holder) return lease.is_paused ? badge("good", "Held, paused") : badge("good", "Held");
   if (lease.is_paused) return badge("quiet", "Paused");

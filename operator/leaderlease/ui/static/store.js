@@ -4,7 +4,8 @@ import { Poll } from "./poll.js";
 
 const PERIOD_MS = 500;
 // The server leaves these values out.
-const DEFAULTS = { holder: "", term: 0, since_ms: 0, duration_ms: 0, is_paused: false, is_in_lock_delay: false, parts: null };
+const DEFAULTS = { holder: "", term: 0, since_ms: 0, duration_ms: 0, is_paused: false, is_in_lock_delay: false,
+  parts: null, jobs: null };
 
 export class Store {
   #poll;
