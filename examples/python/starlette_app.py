@@ -1,20 +1,22 @@
-"""A Starlette application whose scheduled job runs once per period: uvicorn starlette_app:app"""
+"""A Starlette application whose nightly job runs on one replica: uvicorn starlette_app:app"""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from apscheduler.schedulers.asyncio import AsyncIOScheduler
+from apscheduler.triggers.cron import CronTrigger
 from starlette.applications import Starlette
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
 import leaderlease
 
-scheduler = AsyncIOScheduler()
+WHEN, ZONE = "30 2 * * *", "Europe/Berlin"
+scheduler = AsyncIOScheduler(job_defaults={"misfire_grace_time": None})  # drops no late call
 
 
-@scheduler.scheduled_job("cron", second="*/10")
-@leaderlease.once_per("10s", "shop/jobs/report")
+@scheduler.scheduled_job(CronTrigger.from_crontab(WHEN, ZONE))
+@leaderlease.once_per(WHEN, "./jobs/report", timezone=ZONE)
 async def send_report() -> None:
     """Do the work. An exception ends the period as a failure."""
     run = leaderlease.current_run()

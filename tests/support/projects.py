@@ -7,7 +7,7 @@ import shutil
 import signal
 import sys
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from leaderlease import blocking
@@ -49,6 +49,7 @@ class Server:
         processes: How many processes of a replica compete for the lease.
         path: A page that it serves, with ``status``.
         wsgi: For Django, the end of ``wsgi.py``.
+        others: The text of each further file.
     """
 
     file: str
@@ -58,6 +59,7 @@ class Server:
     path: str = ""
     status: int = 200
     wsgi: str = ""
+    others: dict[str, str] = field(default_factory=dict)
 
 
 def replace(text: str, old: str, new: str) -> str:
@@ -135,7 +137,8 @@ class Project:
             assert self.launch("django-admin startproject shop .").exit_code() == 0
             with (self.folder / "shop" / "wsgi.py").open("a") as wsgi:
                 wsgi.write(server.wsgi)
-        (self.folder / server.file).write_text(text)
+        for file, content in {server.file: text, **server.others}.items():
+            (self.folder / file).write_text(content)
         shutil.copy(scheduled_job.__file__, self.folder)
         if server.wsgi:
             assert self.launch("python manage.py migrate").exit_code() == 0
@@ -145,11 +148,11 @@ class Project:
         if "celeryconfig" in text:  # Celery and arq accept no common version of the client for Redis.
             write_celery_settings(self.folder)
 
-    def add_replica(self, server: Server, clock_s: float = 0.0) -> Program:
+    def add_replica(self, server: Server, clock_s: float = 0.0, prefix: str = "") -> Program:
         (port,) = free_ports(1)
         self.ports.append(port)
         line = server.command.replace("--http-socket :8000 ", "") + LISTEN.get(server.command.split()[0], "")
-        replica = self.launch(line.format(port=port), clock_s)
+        replica = self.launch(prefix + line.format(port=port), clock_s)
         self.replicas[replica.process.pid] = replica
         return replica
 

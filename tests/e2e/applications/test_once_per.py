@@ -4,20 +4,22 @@ import json
 from pathlib import Path
 
 import pytest
+import yaml
 
 from e2e.harness import kube
 from e2e.harness.pod_logs import following
 from e2e.harness.reigns import new_lines
 from e2e.harness.work import Json, Work
+from support.manual import block
 
 pytestmark = pytest.mark.slow
 
 REPLICAS = 3
-PERIOD_S = 20
-JOB_S = 5
-"""Longer than the default lease, so that a terminating pod has to renew it."""
-GRACE_S = 130
-PERIODS_AFTER = 2
+PERIOD_S = 60
+JOB_S = 20
+"""Long enough that a terminating pod has to renew its lease."""
+JOBS, POD = yaml.safe_load_all(block("schedulers.md", "yaml", "kind: LeaderLease"))
+PERIODS_AFTER = 1
 """How many periods the new pods serve."""
 
 
@@ -25,11 +27,12 @@ def _deploy(work: Work) -> None:
     kube.apply(
         work.body("v1", "ServiceAccount"),
         work.body("v1", "ConfigMap", data={"app.py": (kube.PROGRAMS / "periodic.py").read_text()}),
-        work.body("leaderlease.dev/v1alpha1", "LeaderLease", "jobs", spec={"keys": True}),
+        work.body("leaderlease.dev/v1alpha1", "LeaderLease", "jobs", spec=JOBS["spec"]),
     )
-    template = work.template({"PERIOD_S": PERIOD_S, "JOB_S": JOB_S}, {"sidecar": "false"}, readinessProbe=None)
-    template["metadata"]["labels"]["leaderlease.dev/inject"] = "jobs"
-    template["spec"]["terminationGracePeriodSeconds"] = GRACE_S
+    template = work.template({"JOB_S": JOB_S}, readinessProbe=None)
+    for key in ("labels", "annotations"):
+        template["metadata"][key] |= POD["metadata"][key]
+    template["spec"] |= POD["spec"]
     (container,) = template["spec"]["containers"]
     container["env"] = [one for one in container["env"] if "value" in one]  # Injection sets the POD_ variables.
     work.apply(template, REPLICAS)

@@ -1,4 +1,4 @@
-"""Calls a job of ``once_per`` once in each period, and logs its steps. Like APScheduler, it calls it in a pool."""
+"""Calls a job of ``once_per`` once a minute, and logs its steps. Like APScheduler, it calls it in a pool."""
 
 import json
 import logging
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import leaderlease
 
-PERIOD_S = int(os.environ["PERIOD_S"])
+PERIOD_S = 60
 JOB_S = float(os.environ["JOB_S"])
 STEP_S = 0.1
 JOURNAL = Path(os.environ["JOURNAL"])
@@ -23,7 +23,7 @@ def log(event: str, **fields: object) -> None:
         file.write(json.dumps({"event": event, "uid": os.environ["POD_UID"], **fields}) + "\n")
 
 
-@leaderlease.once_per(PERIOD_S, f"{os.environ['POD_NAMESPACE']}/jobs/report")
+@leaderlease.once_per("* * * * *", "./jobs/report")
 def report() -> None:
     run = leaderlease.current_run()
     is_held = (JOURNAL / "hold").exists()

@@ -3,10 +3,13 @@
 import os
 import re
 import signal
+import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import pytest
 import trustme
@@ -15,13 +18,20 @@ from support import messages, scheduled_job
 from support.certificates import issue_files
 from support.durations import SHORT_LEASE
 from support.manual import DOCS, ROOT, block
+from support.prerequisites import require
 from support.program import Program, free_ports
 from support.projects import ENDLESS_LEASE, PAGE, Job, Project, Server, kill, replace
 from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 
 EXAMPLES = ROOT / "examples" / "python"
-JOB = "shop/jobs/report"
+JOB = "default/jobs/report"
+NIGHTLY = '"30 2 * * *"'
+TRIGGER = "CronTrigger.from_crontab(WHEN, ZONE)"
+START_S = 15
+"""How long before its nightly tick an unchanged recipe is started."""
+ALONE = f"unshare --pid --fork --kill-child {'' if os.geteuid() == 0 else '--user --map-root-user '}"
+"""Makes a command process 1, which gets only the signals that it handles."""
 SKEW_S = 3.0
 """How far the clock of the second replica is behind that of the first."""
 PERIOD_S = 20
@@ -48,25 +58,45 @@ def example(file: str, line: str, **details) -> Server:
     return Server(file, text, line, path="/", **details)
 
 
+SCRIPT = recipe("jobs.py", command("python jobs.py"), processes=1)
+
+
+def jobs_with(scheduler: str) -> str:
+    """Return the first recipe with another class of scheduler, from the module that the page names for it."""
+    (module,) = re.findall(rf"`{scheduler}` from `([\w.]+)`", (DOCS / PAGE).read_text())
+    return replace(SCRIPT.text, "apscheduler.schedulers.blocking", module).replace("BlockingScheduler", scheduler)
+
+
 def django(line: str) -> Server:
-    return recipe("shop/jobs.py", line, path="/", wsgi=block(PAGE, "python", "shop/wsgi.py"))
+    query = "    django.db.close_old_connections()\n    django.contrib.auth.get_user_model().objects.count()\n"
+    text = replace(jobs_with("BackgroundScheduler"), "def send_report():\n", f"def send_report():\n{query}")
+    text = f"import django.contrib.auth, django.db\n{text}"
+    return Server("jobs.py", text, line, path="/", wsgi=block(PAGE, "python", "shop/wsgi.py"))
 
 
 def flask(line: str, processes: int = 2) -> Server:
-    return recipe("app.py", line.replace("shop.wsgi", "app:app"), processes=processes, path="/", status=404)
+    line, others = line.replace("shop.wsgi", "app:app"), {"app.py": block(PAGE, "python", "# app.py\n")}
+    text = jobs_with("BackgroundScheduler")
+    return Server("jobs.py", text, line, processes=processes, path="/", status=404, others=others)
 
 
+def fastapi(line: str) -> Server:
+    text = replace(jobs_with("AsyncIOScheduler"), "def send_report", "async def send_report")
+    return Server("jobs.py", text, line, path="/docs", others={"main.py": block(PAGE, "python", "# main.py\n")})
+
+
+CRON_LINE = block(PAGE, "crontab").partition(" root ")[2].strip()
 CRON = f"""
 import shlex, subprocess, time
 
 while True:
     time.sleep(PERIOD_S - time.time() % PERIOD_S)
-    subprocess.Popen(shlex.split({block("run.md", "crontab").partition(" root ")[2].strip()!r}))
+    subprocess.Popen(shlex.split({CRON_LINE!r}))
 """
-"""Stands in for the cron daemon of a host. ``run/test_recipes.py`` runs the unchanged line."""
+"""Stands in for the cron daemon of a host."""
 PRELOAD = "gunicorn --preload --workers 2 --config python:gunicorn_app gunicorn_app:app"
 SERVERS = {
-    "script": recipe("report.py", command("python report.py"), processes=1),
+    "script": SCRIPT,
     "django-gunicorn": django(command("gunicorn ")),
     "django-uwsgi": django(command("uwsgi ")),
     "flask-gunicorn": flask(command("gunicorn ")),
@@ -75,7 +105,7 @@ SERVERS = {
     "flask-reloader": flask(command("flask run"), processes=1),
     "preload": example("gunicorn_app.py", PRELOAD),
     "gevent": example("gunicorn_app.py", f"{PRELOAD} --worker-class gevent"),
-    "fastapi": recipe("main.py", command("uvicorn "), path="/docs"),
+    "fastapi": fastapi(command("uvicorn ")),
     "starlette": example("starlette_app.py", "uvicorn starlette_app:app", processes=1),
     "schedule": recipe("loop.py", "python loop.py", processes=1),
     "celery": recipe("tasks.py", command("celery --app tasks worker"), processes=1),
@@ -87,29 +117,48 @@ BY_MINUTE = ("celery", "huey")
 """Their crontabs have no seconds."""
 QUEUES = ("celery", "arq")
 """One of their workers can take the ticks of both replicas, so the other may have no call that waits."""
-INTERRUPTED = ("script", "flask-reloader", "fastapi", "starlette", "schedule", "cron")
+INTERRUPTED = ("flask-reloader", "fastapi", "starlette", "schedule", "cron")
 """SIGTERM need not let their job finish."""
 
 
-def with_logged_job(text: str, period_s: int) -> str:
-    """Make a recipe tick once in each period of ``period_s``, and do the work of ``scheduled_job``."""
+def with_period(text: str, period_s: int) -> str:
+    """Make a nightly recipe tick once in each period of ``period_s``. Below a minute, that needs a length."""
+    period = '"* * * * *"' if period_s == 60 else f'"{period_s}s"'
     if text == CRON:
-        text = replace(text, "/usr/local/bin/backup", "python -m scheduled_job").replace("shop/jobs/backup", JOB)
-        return replace(text, "24h", f"{period_s}s").replace("PERIOD_S", str(period_s))
+        text = replace(text, f"{NIGHTLY} --timezone Europe/Berlin", period)
+        return text.replace("PERIOD_S", str(period_s))
     seconds = range(0, 60, period_s)
-    every_minute = '@schedule.repeat(schedule.every().minute.at(":00"))\n'
+    daily = 'schedule.every().day.at("02:30", "Europe/Berlin").do(call, send_report)\n'
     ticks = {
-        # On a busy machine, a tick can be more than a second late.
-        'second="*/10"': f'second="{",".join(map(str, seconds))}", misfire_grace_time=None',
-        every_minute: "".join(every_minute.replace(":00", f":{second:02}") for second in seconds),
-        'minute="0"': 'minute="*"',
-        "second=0": f"second={set(seconds)}",
+        TRIGGER: f'CronTrigger(second="{",".join(map(str, seconds))}")',
+        daily: "".join(f'schedule.every().minute.at(":{second:02}").do(call, send_report)\n' for second in seconds),
+        'minute="30", hour="2"': 'minute="*"',
+        "hour=2, minute=30": f"second={set(seconds)}",
     }
     for old, new in ticks.items():
         text = text.replace(old, new)
-    text = replace(text, re.search(r'once_per\("\w+"', text)[0], f'once_per("{period_s}s"')
-    work = "await scheduled_job.run_async" if "async def send_report" in text else "scheduled_job.run"
-    return replace(text, "flush=True)", f"flush=True); import scheduled_job; {work}(leaderlease.current_run())")
+    return re.sub(r", timezone=[^)]+", "", replace(text, NIGHTLY, period))
+
+
+def with_logged_job(text: str, period_s: int) -> str:
+    """Like ``with_period``, and make the function below ``once_per`` do the work of ``scheduled_job``."""
+    if text == CRON:
+        text = replace(with_period(text, period_s), "/usr/local/bin/backup", "python -m scheduled_job")
+        return replace(text, "./jobs/backup", "./jobs/report")
+    text = with_period(text, period_s)
+    head = re.search(r"once_per\(.*\n(async )?def .*\n", text)
+    work = "await scheduled_job.run_async" if head[1] else "scheduled_job.run"
+    return replace(text, head[0], f"{head[0]}    import scheduled_job; {work}(leaderlease.current_run())\n")
+
+
+def nightly_tick(name: str) -> int:
+    """Return a tick of an unchanged recipe. It is in the past, because nodes refuse a period in the future."""
+    return int(datetime(2025, 7, 15, 2, 30, tzinfo=UTC if name == "huey" else ZoneInfo("Europe/Berlin")).timestamp())
+
+
+def clock_before_nightly_tick(name: str) -> float:
+    """Return the offset of a clock with which a recipe soon ticks. Huey looks at its crontab when it starts."""
+    return nightly_tick(name) - time.time() - (0 if name == "huey" else START_S)
 
 
 def clock_at(second: int, period_s: int) -> float:
@@ -205,33 +254,136 @@ def terminate(name: str, replica: Program) -> None:
         replica.signal(signal.SIGTERM)
 
 
+def start_as_process_1(project: Project, server: Server, clock_s: float = 0.0) -> Program:
+    require(not subprocess.run([*ALONE.split(), "true"], capture_output=True).returncode, "no process namespaces")
+    return project.add_replica(server, clock_s, ALONE)
+
+
+def terminate_process_1(replica: Program) -> None:
+    """Send SIGTERM as a container's runtime does: from outside, and only to process 1."""
+    (child,) = Path(f"/proc/{replica.process.pid}/task/{replica.process.pid}/children").read_text().split()
+    assert re.search(r"^NSpid:.*\t1$", Path(f"/proc/{child}/status").read_text(), re.MULTILINE)
+    os.kill(int(child), signal.SIGTERM)
+
+
+def with_first_recipe(word: str, helpers: str) -> str:
+    """Return the first recipe with the block that has ``word``, and with the functions that this block calls."""
+    return replace(SCRIPT.text, "if __name__", f"{helpers}\n{block(PAGE, 'python', word)}\nif __name__")
+
+
+def output(project: Project) -> str:
+    return "".join(replica.output for replica in project.replicas.values())
+
+
 @pytest.mark.slow
 def test_first_recipe_runs_against_dev_without_a_declaration(project: Project) -> None:
     (port,) = free_ports(1)
     dev = project.launch(f"leaderlease dev --nodes 1 --port {port}")
     until("the quorum runs", lambda: messages.DEV_IS_READY in dev.output)
     project.variables["LEADERLEASE_ENDPOINTS"] = f"127.0.0.1:{port}"
-    project.deploy(SERVERS["script"], SERVERS["script"].text)
+    project.write(SCRIPT, replace(SCRIPT.text, NIGHTLY, '"* * * * *"'))
+    clock_s = clock_at(50, 60)
+    for _ in range(2):
+        project.add_replica(SCRIPT, clock_s)
 
     def periods() -> list[str]:
-        return re.findall(r"report of (\d+)", "".join(replica.output for replica in project.replicas.values()))
+        return re.findall(r"report of (\d+)", output(project))
 
-    until("two reports are sent", lambda: len(periods()) >= 2)
+    until("two reports are sent", lambda: len(periods()) >= 2, timeout_s=3 * PATIENCE_S)
     assert len(set(sent := periods())) == len(sent)
     assert dev.stop() == 0
 
 
+def test_first_recipe_as_process_1_finishes_its_job_and_exits_at_sigterm(project: Project) -> None:
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    project.write(SCRIPT, with_logged_job(SCRIPT.text, 2))
+    project.hold.touch()
+    replica = start_as_process_1(project, SCRIPT)
+    (job,) = until("the job starts", project.jobs)
+    terminate_process_1(replica)
+    project.finish(job, after_s=0.5)
+    assert replica.exit_code() == 0
+    assert not project.client.get(JOB).holder
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in SERVERS if name != "cron"])
-def test_unchanged_recipe_runs_its_job_and_serves(project: Project, name: str) -> None:
+def test_unchanged_recipe_runs_its_job_serves_and_obeys_sigterm_as_process_1(project: Project, name: str) -> None:
     server = SERVERS[name]
     project.start_quorum(JOB, ENDLESS_LEASE)
     project.write(server, server.text)
-    replica = project.add_replica(server, clock_at(0, 3600) if name == "huey" else clock_at(50, 60))
-    until("the job runs", lambda: "sending the report" in replica.output, timeout_s=2 * PATIENCE_S)
+    replica = start_as_process_1(project, server, clock_before_nightly_tick(name))
+    until("the job runs", lambda: f"sending the report of {nightly_tick(name)}" in replica.output)
     until("the lease is released", lambda: not project.client.get(JOB).holder)
     project.check_serves(server)
     assert "Traceback" not in replica.output
+    terminate_process_1(replica)
+    assert replica.exit_code() == 0
+
+
+@pytest.mark.slow
+def test_unchanged_cron_line_runs_its_command_once_for_a_tick(project: Project) -> None:
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    tick = nightly_tick("cron")
+    line = replace(CRON_LINE, "/usr/local/bin/backup", "printenv LEASE_PERIOD")
+    hosts = [project.launch(line, tick + late_s - time.time()) for late_s in (0, 30)]
+    assert [host.exit_code() for host in hosts] == [0, 0]
+    assert sum(str(tick) in host.output for host in hosts) == 1
+
+
+@pytest.mark.slow
+def test_each_tenant_gets_one_run_although_one_fails_and_the_list_shows_it(project: Project) -> None:
+    helpers = (
+        "def tenant_ids(): return range(20)\n"
+        "def copy_data(tenant): print(f'copying {tenant}.'); assert tenant != 3, 'no such database'\n"
+    )
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    project.write(SCRIPT, with_first_recipe("{tenant}", helpers))
+    clock_s = clock_before_nightly_tick("script")
+    replicas = [project.add_replica(SCRIPT, clock_s) for _ in range(2)]
+    until("the last tenant is served", lambda: "copying 19." in output(project))
+    assert [replica.stop() for replica in replicas] == [0, 0]
+    assert sorted(map(int, re.findall(r"^copying (\d+)\.", output(project), re.MULTILINE))) == list(range(20))
+    listing = project.launch(command("leaderlease get "))
+    assert listing.exit_code() == 0
+    assert re.findall(r"(sync-\d+).*failed", listing.output, re.IGNORECASE) == ["sync-3"]
+
+
+@pytest.mark.slow
+def test_job_with_retries_succeeds_at_its_second_attempt(project: Project) -> None:
+    helpers = "attempts = iter(['/missing', __file__])\ndef send_files(): open(next(attempts)).close(); print('sent')\n"
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    project.write(SCRIPT, with_first_recipe("def upload", helpers))
+    replica = project.add_replica(SCRIPT, clock_before_nightly_tick("script"))
+    until("the files are sent", lambda: "sent" in replica.output)
+    assert replica.stop() == 0
+    why = project.launch("leaderlease why ./jobs/upload")
+    assert why.exit_code() == 0
+    assert "JobSucceeded" in why.output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "error"), [("celery", "OSError"), ("huey", "OSError"), ("arq", "arq.Retry")])
+def test_queue_retries_the_real_task(project: Project, name: str, error: str) -> None:
+    server = SERVERS[name]
+    fail_once = f"    import arq, os\n    if not os.path.exists('tried'): os.mkdir('tried'); raise {error}()\n"
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    project.write(server, replace(server.text, "period):\n", f"period):\n{fail_once}"))
+    replica = project.add_replica(server, clock_before_nightly_tick(name))
+    until("the task succeeds", lambda: f"sending the report of {nightly_tick(name)}" in replica.output)
+    assert (project.folder / "tried").exists()
+
+
+@pytest.mark.slow
+def test_loop_of_schedule_runs_the_next_tick_after_a_failure(project: Project) -> None:
+    server = SERVERS["schedule"]
+    project.start_quorum(JOB, ENDLESS_LEASE)
+    project.fail.touch()
+    project.deploy(server, with_logged_job(server.text, 5), replicas=1)
+    until("the error is logged", lambda: scheduled_job.FAILURE in output(project))
+    project.fail.unlink()
+    project.next_job(project.jobs()[0])
+    assert "JobFailed" not in output(project)
 
 
 @pytest.mark.parametrize("name", first_in_ci(["script", "starlette", "django-uwsgi", "schedule", "huey", "cron"]))
@@ -361,10 +513,11 @@ def test_failure_is_logged_and_ends_only_its_period(project: Project) -> None:
 def test_reloader_of_flask_runs_only_the_new_code(project: Project) -> None:
     server = SERVERS["flask-reloader"]
     project.start_quorum(JOB, SHORT_LEASE)
-    project.deploy(server, server.text, replicas=1)
+    text = with_period(server.text, 5)
+    project.deploy(server, text, replicas=1)
     (replica,) = project.replicas.values()
     until("the job runs", lambda: "sending the report" in replica.output)
-    (project.folder / server.file).write_text(replace(server.text, "sending the report", "sending the news"))
+    (project.folder / server.file).write_text(replace(text, "sending the report", "sending the news"))
     until("the new code runs three times", lambda: replica.output.count("sending the news") >= 3)
     assert "sending the report" not in replica.output.partition("sending the news")[2]
 
@@ -375,17 +528,16 @@ def test_job_runs_once_per_period_with_tls(project: Project, name: str) -> None:
     files = cert, key, ca = tuple(map(str, issue_files(trustme.CA(), project.folder / "tls")))
     options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, "--tls-client-auth")
     project.start_quorum(JOB, ENDLESS_LEASE, 1, *options, tls=files)
-    Schedule.start(project, name, text=lambda text: replace(text, f'"{JOB}"', f'"{JOB}", tls={files}')).check()
+    Schedule.start(project, name, text=lambda text: replace(text, '/report"', f'/report", tls={files}')).check()
 
 
 @pytest.mark.slow
 def test_job_is_repeated_by_hand_under_its_lease(project: Project) -> None:
     project.start_quorum(JOB, ENDLESS_LEASE)
-    (project.folder / "jobs.py").write_text(replace(SERVERS["script"].text, "scheduler.start()", ""))
+    project.write(SCRIPT, SCRIPT.text)
     by_schedule = "python -c 'from jobs import send_report; send_report()'"
-    clock_s = clock_at(0, 10)
     for line in (by_schedule, command("leaderlease run --once ")):
-        program = project.launch(line, clock_s)
+        program = project.launch(line)
         assert program.exit_code() == 0
         assert "sending the report" in program.output
 
@@ -393,11 +545,11 @@ def test_job_is_repeated_by_hand_under_its_lease(project: Project) -> None:
 @pytest.mark.slow
 def test_one_celery_beat_at_a_time_does_not_send_a_task_again_after_two_handovers(project: Project) -> None:
     """The task is due once a day. The beats log what they send, because ``once_per`` would hide a repetition."""
-    project.start_quorum("shop/beat", ENDLESS_LEASE)
+    project.start_quorum("default/beat", ENDLESS_LEASE)
     clock_s = clock_at(20, 24 * 3600)
-    text = replace(SERVERS["celery"].text, 'minute="*"', "hour=0, minute=1")
+    text = replace(SERVERS["celery"].text, f'{NIGHTLY}, "Europe/Berlin"', '"1 0 * * *", "UTC"')
     project.write(SERVERS["celery"], text + 'app.conf.beat_schedule["pulse"] = {"task": "pulse", "schedule": 1.0}\n')
-    line = f"{command('leaderlease run --lease shop/beat')} --loglevel info"
+    line = f"{command('leaderlease run --lease ./beat')} --loglevel info"
     # Each replica has its own disk.
     beats = [project.launch(f"{line} --schedule beat-{number}", clock_s) for number in range(2)]
 
@@ -407,7 +559,7 @@ def test_one_celery_beat_at_a_time_does_not_send_a_task_again_after_two_handover
     until("a beat sends", lambda: any(sent("pulse")))
     first = 1 - sent("pulse").index(0)
     project.wait_for_standbys(1)
-    project.client.step_down("shop/beat")
+    project.client.step_down("default/beat")
     until("the other beat sends the daily task", lambda: sent("report")[1 - first])
     pulses = sent("pulse")[first]
     assert beats[1 - first].stop() == 0
