@@ -48,7 +48,7 @@ def test_first_call_returns_the_result_of_the_job_and_the_next_returns_none(quor
     word, run = plain("hello")
     assert (word, run.period, run.term) == ("hello", PERIOD_S, 1)
     PROMISES.check_shape("sdk.Run", fields(run))
-    assert plain("again") is None
+    assert plain("hello") is None
     assert plain.__wrapped__("by hand")[0] == "by hand"
     assert [asyncio.run(awaited()), asyncio.run(awaited())] == [PERIOD_S, None]
 

@@ -14,6 +14,11 @@ OUTAGE: Final = "*"
 WAIT_S: Final = 1.0
 
 
+def quorum() -> str:
+    """Return a text that differs for each ``Quorum``, also if two of them get the same port."""
+    return os.environ.get(VARIABLE, "")
+
+
 def shortened(wait_s: float, name: str) -> float:
     """Return how long to wait for the lease ``name`` or for the quorum. Outside a test, that is ``wait_s``."""
     if path := os.environ.get(VARIABLE):

@@ -6,6 +6,8 @@ from typing import Final
 
 AUTO_SETS_VARIABLE: Final = "_LEADERLEASE_AUTO_SETS"
 """Passes an ``AutoSets`` to the nodes of ``dev`` and of tests. It is not a flag: no other node should use it."""
+JOB_DURATION_S: Final = 30
+"""The duration that advice gives a set of jobs. A job that keeps the GIL for seconds would lose a shorter lease."""
 SHARDS_MAX: Final = 256
 SEATS_MAX: Final = 128
 """Maximum number of candidates that share the shards of one set."""

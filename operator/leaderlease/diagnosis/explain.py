@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.conventions.sets import JOB_DURATION_S
 from leaderlease.diagnosis import causes, commands, endpoints
 from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, workload_causes
 from leaderlease.diagnosis.causes import Cause
@@ -413,7 +414,7 @@ def _not_declared(facts: Facts) -> Cause:
     if facts.part:
         advice = f"Declare it, {RESTART}. For shards, replace --keys with --shards COUNT"
         return Cause(
-            causes.NOT_DECLARED, message, advice, commands.declare(facts, Spec(DURATION_DEFAULT_MS, keys=True))
+            causes.NOT_DECLARED, message, advice, commands.declare(facts, Spec(JOB_DURATION_S * 1_000, keys=True))
         )
     return Cause(
         causes.NOT_DECLARED, message, f"Declare it, {RESTART}", commands.declare(facts, Spec(DURATION_DEFAULT_MS))

@@ -11,18 +11,18 @@ A broken pipe is a failure of the command itself, which the next start would onl
 """
 
 
-def interruption(code: int, *, lost: str, passed_on: Set[signal.Signals], has_started: bool) -> str:
+def interruption(code: int, *, lost: str, signals: Set[signal.Signals], has_started: bool) -> str:
     """Return why the exit code is no result, or an empty string if it is one.
 
     Args:
         lost: Why the wrapper has stopped CMD, if it has.
-        passed_on: The signals that the wrapper has passed on. A command may obey one, and still exit with 0.
+        signals: Those that the wrapper got until just after the exit. A command may obey one, and still exit with 0.
     """
     if not has_started:
         return "the command could not be started"
     if lost:
         return "the command was stopped, because its term has ended"
     # A terminal sends SIGWINCH whenever its size changes.
-    if names := sorted(number.name for number in passed_on if number is not signal.SIGWINCH):
+    if names := sorted(number.name for number in signals if number is not signal.SIGWINCH):
         return f"the command has exited with {code} after {', '.join(names)}"
     return f"the command has exited with {code}, which stands for signal {code - 128}" if code in SIGNAL_CODES else ""

@@ -2,6 +2,7 @@
 
 import functools
 import pickle
+import subprocess
 import sys
 import textwrap
 import types
@@ -101,6 +102,46 @@ def test_job_of_schedule_is_found_behind_its_partial(is_scheduled):
     job, call = schedule.Job(1), functools.partial(mail)
     job.job_func = call if is_scheduled else None
     assert bare_functions.is_scheduled(mail) is is_scheduled
+
+
+class Around:
+    """An object around a function, as the decorators of queues return."""
+
+    def __init__(self, function):
+        self.function = function
+
+    def __call__(self): ...
+
+
+@pytest.mark.parametrize(
+    ("members", "is_task"),
+    [
+        ({"__module__": "dramatiq.actor"}, True),
+        ({"__module__": "taskiq.decor"}, True),
+        ({"__module__": "aiocron"}, True),
+        ({"defer": lambda self: None}, True),
+        ({"delay": 5, "send": lambda self: None}, False),
+    ],
+)
+def test_task_object_is_known_by_its_package_or_by_a_method_that_sends_it(members, is_task):
+    task = type("Own", (type("Task", (Around,), members),), {})(lambda: None)
+    assert bare_functions.is_queued_task(task) is bare_functions.is_queued_task(traced(task)) is is_task
+
+
+LATE_IMPORT = """
+import sys, leaderlease
+def mail(): ...
+guarded = leaderlease.once_per("1h", "shop/jobs/mail")(mail)
+print("apscheduler" in sys.modules)
+from apscheduler.schedulers.background import BackgroundScheduler
+BackgroundScheduler(timezone="UTC").add_job(guarded, "interval", hours=1).__getstate__()
+"""
+
+
+def test_apscheduler_is_not_imported_but_a_later_import_gets_the_check():
+    ended = subprocess.run([sys.executable, "-c", LATE_IMPORT], capture_output=True, text=True)
+    assert ended.stdout == "False\n"
+    assert "ConfigError: __main__:mail" in ended.stderr
 
 
 def test_repeated_decoration_reads_the_heap_once(monkeypatch):

@@ -3,26 +3,32 @@
 import asyncio
 import contextlib
 import contextvars
+import ctypes
 import gc
 import inspect
 import itertools
 import logging
+import os
 import signal
 import socket
 import subprocess
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+import weakref
+from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import timedelta
+from multiprocessing.pool import ThreadPool
 from types import SimpleNamespace
 
 import pytest
 from apscheduler.schedulers.background import BackgroundScheduler
 
-from leaderlease import ConfigError, LeaseLost, LeaseRefused, blocking, current_run, once_per
+from leaderlease import ConfigError, JobFailed, LeaseLost, LeaseRefused, blocking, current_run, once_per
 from leaderlease.client import periods
+from leaderlease.client.blocking import job_memory
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.testing import Quorum
 from support.durations import LONG_LEASE
 from support.program import free_ports
 from support.refusals import names, raises
@@ -134,7 +140,8 @@ def test_failure_reaches_its_caller_and_ends_the_period(job, name, caplog, monke
     call = job()
     with raises(ValueError, "no data"):
         call(fail(ValueError("no data")))
-    assert call(never) is None
+    with raises(JobFailed, name, "inside the job"):
+        call(never)
     names(*logged(caplog, logging.WARNING), name, "failed", "web-7")
 
 
@@ -259,6 +266,198 @@ def test_job_that_calls_itself_is_refused_instead_of_waiting(name):
 def test_job_that_returns_unfinished_work_is_refused(name):
     with raises(ConfigError, name):
         once_per("1h", name)(lambda: asyncio.sleep(0))()
+
+
+def test_job_that_returns_a_future_is_refused_and_has_failed(job):
+    call = job()
+    with raises(ConfigError, "Future", "finish the work"):
+        call(Future)
+    with pytest.raises(JobFailed):
+        call(never)
+
+
+def test_other_forms_of_a_future_are_refused_but_not_those_that_the_job_waited_for(name):
+    run, done = once_per("1h", name + "-{case}")(lambda case, work: work()), Future()
+    done.set_result(1)
+    with ThreadPool(1) as pool:
+        for case, work in enumerate([lambda: pool.apply_async(int), lambda: [done, Future()], lambda: {Future(): 1}]):
+            with raises(ConfigError, "finish the work"):
+                run(case, work)
+    assert run("waited", lambda: [done]) == [done]
+
+
+def test_async_job_may_return_data_that_can_be_awaited(name):
+    class Row:
+        def __await__(self):
+            yield
+
+    @once_per("1h", name)
+    async def run():
+        return Row()
+
+    assert isinstance(asyncio.run(run()), Row)
+    assert asyncio.run(run()) is None
+
+
+@pytest.mark.parametrize("reaction", ["caught", "replaced", pytest.param("raised", marks=pytest.mark.slow)])
+def test_j3_cancelled_job_is_taken_over_only_after_the_time_that_check_has_allowed(name, reaction):
+    @once_per("1h", name)
+    async def run(on_start):
+        starts.append(time.monotonic())
+        if len(starts) > 1:
+            return "done"
+        current_run().check(need=0.5)
+        on_start()
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            if reaction == "replaced":
+                raise OSError("the pool is closed") from None
+            if reaction == "raised":
+                raise
+        return "cut short"
+
+    async def main():
+        began = asyncio.Event()
+        first = asyncio.create_task(run(began.set))
+        await began.wait()
+        second = asyncio.create_task(run(never))
+        first.cancel()
+        return await asyncio.gather(first, second, return_exceptions=True)
+
+    starts = []
+    first, second = asyncio.run(main())
+    assert (type(first), second) == ({"caught": str, "replaced": OSError}.get(reaction, asyncio.CancelledError), "done")
+    assert starts[1] >= starts[0] + 0.5
+
+
+def test_job_whose_own_task_group_or_timeout_cancels_it_has_a_result(name):
+    async def failing():
+        await asyncio.sleep(0)
+        raise OSError
+
+    @once_per("1h", name)
+    async def run():
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(0):
+                await asyncio.Event().wait()
+        with contextlib.suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(failing())
+        return "done"
+
+    assert [asyncio.run(run()), asyncio.run(run())] == ["done", None]
+
+
+def test_async_job_outside_asyncio_is_refused(name):
+    @once_per("1h", name)
+    async def run(): ...
+
+    with raises(ConfigError, name, "asyncio", "trio"):
+        run().send(None)
+
+
+def test_async_job_that_calls_itself_is_refused_instead_of_waiting(name):
+    @once_per("1h", name)
+    async def run():
+        await run()
+
+    with raises(ConfigError, name, "__wrapped__"):
+        asyncio.run(run())
+
+
+def test_job_that_keeps_the_gil_is_told_which_duration_to_declare(admin, caplog):
+    admin.declare("shop/short", keys=True, duration="1s")
+    once_per("1h", "shop/short/report")(lambda: ctypes.PyDLL(None).usleep(1_200_000))()
+    names(caplog.text, "stalled", "leaderlease declare shop/short --keys --duration 30s")
+    assert caplog.text.count("stalled") == 1
+
+
+# --- arguments and retries ---
+
+
+def test_each_value_of_a_field_has_its_own_run(admin, name, caplog, monkeypatch):
+    @once_per("1h", name + "-{tenant}")
+    def sync(tenant="a"):
+        return current_run().term
+
+    assert [sync(), sync("a"), sync(tenant="c d/é"), sync(7), sync(7)] == [1, None, 1, 1, None]
+    assert admin.try_acquire(f"{name}-7", "next").term > 1
+    assert not [one for one in caplog.records if one.levelno >= logging.WARNING]
+    monkeypatch.setenv("LEASE_NAME", f"{name}-b")
+    monkeypatch.setenv("LEASE_TERM", "9")
+    assert [sync.__wrapped__(tenant) for tenant in ("a", "b", None)] == [0, 9, 0]
+
+
+def test_call_with_other_arguments_raises_instead_of_being_skipped(name, clock):
+    sync = once_per("1h", name)(lambda tenant: tenant)
+    assert sync("a") == "a"
+    with raises(ConfigError, name, "{tenant}"):
+        sync("b")
+    assert sync(tenant="a") is None
+    clock.now_s += HOUR_S
+    assert sync("b") == "b"
+
+
+def test_of_concurrent_calls_with_other_arguments_one_runs_and_all_others_raise(name):
+    sync = once_per("1h", name)(lambda tenant: tenant)
+    with ThreadPoolExecutor(4) as pool:
+        calls = [pool.submit(sync, tenant) for tenant in range(4)]
+    assert sorted(type(one.exception()).__name__ for one in calls) == ["ConfigError"] * 3 + ["NoneType"]
+
+
+def test_skipped_calls_with_objects_warn_once_and_nothing_keeps_an_object(name, caplog):
+    class Tenant: ...
+
+    sync, tenant = once_per("1h", name)(lambda tenant: "ran"), Tenant()
+    assert [sync(tenant), sync(Tenant()), sync(tenant)] == ["ran", None, None]
+    names(*logged(caplog, logging.WARNING), name, "{tenant.id}")
+    reference = weakref.ref(tenant)
+    del tenant
+    gc.collect()
+    assert reference() is None
+
+
+def test_values_that_give_one_name_are_never_skipped_in_silence(name, caplog):
+    sync = once_per("1h", name + "-{region}-{tenant}")(lambda region, tenant: "ran")
+    assert [sync("eu-west", "a"), sync("eu-west", "a")] == ["ran", None]
+    names(*logged(caplog, logging.WARNING), "separate the fields")
+    with raises(ConfigError, "separate the fields"):
+        sync("eu", "west-a")
+
+
+def test_second_function_with_the_same_fields_or_the_filled_name_is_refused(name):
+    once_per("1h", f"{name}-all")(never)
+    sync = once_per("1h", name + "-{tenant}")(lambda tenant: None)
+    with raises(ConfigError, name, "has this name"):
+        once_per("1h", name + "-{customer}")(lambda customer: None)
+    with raises(ConfigError, f"{name}-all", "never"):
+        sync("all")
+
+
+def test_failure_concerns_only_its_period_and_the_process_that_has_raised(job, clock):
+    call = job()
+    with pytest.raises(OSError):
+        call(fail(OSError()))
+    with pytest.MonkeyPatch.context() as as_child:
+        as_child.setattr(job_memory, "os", SimpleNamespace(getpid=os.getppid))
+        assert call(never) is None
+    clock.now_s += HOUR_S
+    assert call(current_run)
+    assert call(never) is None
+
+
+def test_quorum_of_a_test_knows_no_earlier_call_and_stages_filled_names(name):
+    sync = once_per("1h", name + "-{tenant}")(lambda tenant, day, work: work())
+    with pytest.raises(OSError):
+        sync("a", 1, fail(OSError()))
+    with Quorum() as quorum:
+        with quorum.held_elsewhere(f"{name}-a"):
+            assert sync("a", 2, never) is None
+        with pytest.raises(OSError):
+            sync("a", 3, fail(OSError()))
+        with quorum.outage(), pytest.raises(JobFailed):
+            sync("a", 3, never)
 
 
 PROGRAM = """
@@ -409,6 +608,11 @@ def test_name_that_no_declaration_provides_is_refused(wrong, cause):
     with raises(LeaseRefused, wrong) as caught:
         once_per("1h", wrong)(never)()
     assert caught.value.cause == cause
+
+
+def test_error_about_an_undeclared_set_advises_a_duration_for_jobs():
+    with raises(LeaseRefused, "leaderlease declare shop/nightly --keys --duration 30s"):
+        once_per("1h", "shop/nightly/report")(never)()
 
 
 def test_why_names_a_refused_caller(admin, monkeypatch):

@@ -1,8 +1,10 @@
 """``leaderlease run --once-per``, against a real quorum and with real child processes."""
 
+import os
 import signal
 import time
 from datetime import datetime, timedelta
+from pathlib import Path
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -59,6 +61,21 @@ def test_command_that_obeys_a_signal_is_unfinished_and_a_waiting_wrapper_takes_o
     found, _, err = end(first)
     assert found == code
     names(err, "unfinished")
+
+
+def test_j3_command_that_obeys_a_signal_to_all_processes_is_unfinished(runs: Runs) -> None:
+    """The wrapper gets no CPU time, so it learns of the signal and of the exit together."""
+    first = runs.start(*SHELL, OBEYS.replace("began", "$$"), options=DAILY)
+    command = int(next_line(first))
+    first.send_signal(signal.SIGSTOP)
+    try:
+        first.terminate()
+        os.kill(command, signal.SIGTERM)
+        until("the command has exited", lambda: not Path(f"/proc/{command}").exists())
+    finally:
+        first.send_signal(signal.SIGCONT)
+    names(end(first)[2], "unfinished", "SIGTERM")
+    assert call(runs, "echo again")[:2] == (0, "again\n")
 
 
 @pytest.mark.parametrize(("options", "after"), [((), (0, "again\n")), (("--at-most-once",), (1, ""))])

@@ -52,6 +52,11 @@ def test_j3_exit_or_cancellation_is_no_result(error: BaseException) -> None:
     assert judge(Checks.of(run_with(10)), error) == (Ending.INTERRUPTED, error)
 
 
+@pytest.mark.parametrize("error", [None, OSError()])
+def test_j3_cancelled_call_has_no_result_whatever_the_job_makes_of_it(error: Exception | None) -> None:
+    assert judge(Checks.of(run_with(10)), error, is_cancelled=True) == (Ending.INTERRUPTED, error)
+
+
 def test_j3_cleanup_that_fails_during_an_exit_is_no_result() -> None:
     error = OSError()
     error.__context__ = SystemExit()
@@ -87,7 +92,7 @@ def test_j3_only_the_loss_of_a_failed_check_is_kept_from_the_caller() -> None:
 
 
 def is_result(code: int, *passed_on: signal.Signals, lost: str = "", has_started: bool = True) -> bool:
-    return not interruption(code, lost=lost, passed_on=set(passed_on), has_started=has_started)
+    return not interruption(code, lost=lost, signals=set(passed_on), has_started=has_started)
 
 
 @pytest.mark.parametrize("code", [0, 1, 127, 128, 128 + signal.SIGPIPE, 160, 255])

@@ -1,6 +1,6 @@
 """Decides which names a declaration provides (P1)."""
 
-from leaderlease.conventions.sets import seat_of, shard_of
+from leaderlease.conventions.sets import JOB_DURATION_S, seat_of, shard_of
 from leaderlease.errors import CauseCode, Refusal
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Spec
@@ -17,9 +17,9 @@ def name_refusal(name: str, spec: Spec | None, *, is_pod: bool) -> Refusal | Non
     parent, part = split_part(name)
     if spec is None:
         how = (
-            f"create the LeaderLease {parent} with keys or shards"
+            f"create the LeaderLease {parent} with keys or shards (for jobs: keys, and leaseDuration {JOB_DURATION_S}s)"
             if is_pod
-            else f"leaderlease declare {parent} --keys (or --shards N)"
+            else f"leaderlease declare {parent} --keys --duration {JOB_DURATION_S}s (or --shards N)"
         )
         text = f"{name} is not declared; declare its set first: {how}"
         return Refusal(CauseCode.NOT_DECLARED, text) if part else None
