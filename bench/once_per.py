@@ -26,6 +26,7 @@ from leaderlease import blocking
 from leaderlease.load.scenarios import cpu_seconds
 from leaderlease.load.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
+from leaderlease.node.engine.requests.periods import JOBS_MAX
 
 JOBS = "bench/jobs"
 DURATION = "3s"
@@ -203,7 +204,23 @@ def waiting(options: argparse.Namespace) -> None:
             print(f"{callers - 1} callers wait: CPU of all nodes, % of a core: {100 * share:.1f}")
 
 
-PARTS = {"crowd": crowd, "cost": cost, "waiting": waiting}
+def listing(options: argparse.Namespace) -> None:
+    """Time the commands that list a full set of jobs, with TLS and including the start of Python."""
+    with new_site(has_tls=True) as site:
+        for _ in range(JOBS_MAX - 1):  # A new site has one job.
+            site.job(lambda: None)()
+        assert site.tls is not None
+        flags = ("--endpoints", ",".join(site.quorum.endpoints), "--tls-ca", str(site.tls[2]))
+        for words in (("get", JOBS), ("get", JOBS, "-o", "json"), ("why", JOBS)):
+            times_s = []
+            for _ in range(options.tries):
+                began_s = time.monotonic()
+                subprocess.run([sys.executable, "-m", "leaderlease", *words, *flags], capture_output=True, check=True)
+                times_s.append(time.monotonic() - began_s)
+            print(f"{' '.join(words)} with {JOBS_MAX:,} jobs, s: {spread(times_s)}")
+
+
+PARTS = {"crowd": crowd, "cost": cost, "waiting": waiting, "listing": listing}
 
 
 def main() -> None:
@@ -211,7 +228,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; default: all")
     parser.add_argument("--callers", type=int, default=100, help="in crowd and waiting")
-    parser.add_argument("--tries", type=int, default=8, help="in crowd")
+    parser.add_argument("--tries", type=int, default=8, help="in crowd and listing")
     parser.add_argument("--busy", type=int, default=0, help="processes that only use CPU time, in crowd")
     options = parser.parse_args()
     for part in options.parts:

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 import shutil
 import ssl
 import subprocess
@@ -25,6 +26,7 @@ from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.kube.lease_status import lease_status
 from leaderlease.controller.leases.facts import cause_in
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.plugin import commands
 from leaderlease.plugin.kubectl import Kubectl
 from leaderlease.plugin.why import explain_in_cluster
 from support.apiserver import TABLE, binary
@@ -262,3 +264,28 @@ def test_set_of_shards_is_explained_with_and_without_the_nodes(readers: Readers,
     world.apply(shards=2)
     until("the status shows the conflict", lambda: world.status().get("cause") == "SetMismatch")
     assert [answer["reason"] for answer in readers.answers()] == ["SetMismatch"] * 2
+
+
+def test_plugin_lists_the_jobs_of_a_set(
+    readers: Readers, operator: Replica, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """No kubelet forwards ports here, so the plugin connects to the nodes directly."""
+    world, name = readers.app.world, readers.app.name
+    nodes = Connection(tuple(readers.nodes), None, PATIENCE_S)
+    monkeypatch.setattr(commands, "connect", lambda *_, **__: contextlib.nullcontext(nodes))
+
+    def plugin(*words: str) -> str:
+        flags = (f"--kubeconfig={readers.app.api.kubeconfig}", "-n", world.namespace)
+        commands.root.main([*words, *flags], commands.PROGRAM, standalone_mode=False)
+        return capsys.readouterr().out
+
+    world.apply(keys=True, leaseDuration="30s")
+    until("the set is declared", lambda: [one["reason"] for one in readers.answers()] == ["Healthy"] * 2)
+    job = ("run", "--endpoints", readers.nodes[0], "--lease", f"{name}/report", "--once-per", "24h", "--", "false")
+    assert subprocess.run([sys.executable, "-m", "leaderlease", *job], timeout=PATIENCE_S).returncode == 1
+    for words in (("get",), ("get", "billing"), ("why", "billing")):
+        assert re.search(rf"{name}/report +Failed ", plugin(*words))
+        assert json.loads(plugin(*words, "-o", "json"))["jobs"][f"{name}/report"]["result"] == "Failed"
+    administrators, tenants = readers.answers()
+    assert administrators["command"].startswith(f"kubectl leaderlease why {name}/report")
+    assert (tenants["reason"], tenants["jobs"]) == ("Healthy", None)
