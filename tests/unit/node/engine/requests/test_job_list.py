@@ -111,10 +111,11 @@ def test_s18_restarted_timer_does_not_make_an_interrupted_job_run(cluster: Clust
     assert [one.is_running for one in page(cluster, prefix).items] == [False]
 
 
-def test_record_survives_a_change_of_members_in_the_list(cluster: Cluster) -> None:
-    cluster.crash(3)
+def test_missed_record_that_was_never_chosen_is_gone_in_the_next_epoch(cluster: Cluster) -> None:
     ask(cluster, FAILED, name=REPORT)
-    cluster.restart(3)
+    register = cluster[3].register(f"p/{REPORT}")
+    cluster[3].driver.upcalls.on_missed_value(f"p/{BACKUP}", register.accepted, register.value)
+    assert list(steps(cluster)) == [BACKUP, REPORT]
     cluster.compact()
     assert (steps(cluster), stored_jobs(cluster)) == ({REPORT: FAILED}, {REPORT})
 
