@@ -204,6 +204,11 @@ def waiting(options: argparse.Namespace) -> None:
             print(f"{callers - 1} callers wait: CPU of all nodes, % of a core: {100 * share:.1f}")
 
 
+def used_s(site: Site) -> float:
+    """Return the CPU time of the nodes and of all commands that have ended."""
+    return cpu_seconds(site.quorum.nodes) + os.times().children_user + os.times().children_system
+
+
 def listing(options: argparse.Namespace) -> None:
     """Time the commands that list a full set of jobs, with TLS and including the start of Python."""
     with new_site(has_tls=True) as site:
@@ -212,12 +217,16 @@ def listing(options: argparse.Namespace) -> None:
         assert site.tls is not None
         flags = ("--endpoints", ",".join(site.quorum.endpoints), "--tls-ca", str(site.tls[2]))
         for words in (("get", JOBS), ("get", JOBS, "-o", "json"), ("why", JOBS)):
-            times_s = []
+            times_s, cpus_s = [], []
             for _ in range(options.tries):
-                began_s = time.monotonic()
+                began_s, before_s = time.monotonic(), used_s(site)
                 subprocess.run([sys.executable, "-m", "leaderlease", *words, *flags], capture_output=True, check=True)
                 times_s.append(time.monotonic() - began_s)
-            print(f"{' '.join(words)} with {JOBS_MAX:,} jobs, s: {spread(times_s)}")
+                cpus_s.append(used_s(site) - before_s)
+            print(
+                f"{' '.join(words)} with {JOBS_MAX:,} jobs, s: {spread(times_s)}; CPU of command and nodes, s: "
+                f"{spread(cpus_s)}; load average {os.getloadavg()[0]:.1f}"
+            )
 
 
 PARTS = {"crowd": crowd, "cost": cost, "waiting": waiting, "listing": listing}

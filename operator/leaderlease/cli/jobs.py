@@ -21,7 +21,7 @@ def show_jobs(jobs: dict[str, Job], *, is_summary: bool) -> None:
     columns = ("JOB", "RESULT", "PERIOD", "LAST SUCCESS", "RAN AT")
     show_table(Table(columns, [_row(name, jobs[name], now_ms) for name in names], shrinking=("RAN AT",), together=2))
     if len(jobs) > len(names):
-        click.echo(f"and {len(jobs) - len(names)} more, which -o yaml and `get` of their set list")
+        click.echo(f"and {len(jobs) - len(names)} more; to see all, use -o yaml, or give `get` the name of their set")
 
 
 def _row(name: str, job: Job, now_ms: int) -> tuple[str, ...]:

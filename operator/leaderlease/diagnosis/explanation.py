@@ -58,7 +58,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JobListing(msgspec.Struct, frozen=True):
-    """The jobs below a prefix, by name and in order. If they could not be listed, ``note`` says why."""
+    """The jobs below a prefix, by name and in order. ``note`` says why they are missing or may be out of date."""
 
     jobs: dict[str, Job] = {}
     note: str = ""
@@ -66,7 +66,7 @@ class JobListing(msgspec.Struct, frozen=True):
     @property
     def if_known(self) -> dict[str, Job] | None:
         """The jobs, or None if they could not be listed, so that no program takes that for an empty list."""
-        return None if self.note else self.jobs
+        return None if self.note and not self.jobs else self.jobs
 
 
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,8 +12,10 @@ import pytest
 from msgspec.structs import replace
 
 from integration.cli.test_why import why
-from leaderlease import blocking, connect
+from leaderlease import Client, blocking, connect
+from leaderlease.cli import inquiry
 from leaderlease.cli.jobs import JOBS_SHOWN
+from leaderlease.client import queries
 from leaderlease.client.queries import list_jobs, raise_record
 from leaderlease.client.requester import Requester
 from leaderlease.diagnosis import jobs
@@ -47,6 +49,8 @@ def results(text: str) -> dict[str, str]:
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(jobs, "LIST_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(inquiry, "STRAGGLERS_S", PATIENCE_S)
+    monkeypatch.setattr(inquiry, "RECORD_TIMEOUT_S", PATIENCE_S)
 
 
 @pytest.fixture(scope="module")
@@ -112,7 +116,22 @@ async def test_job_whose_lease_was_read_too_early_is_not_unfinished(
 
     monkeypatch.setattr(Requester, "read_pages", read_before_the_grant)
     async with connect(endpoints, timeout=PATIENCE_S) as client:
-        assert [one.name for one in await list_jobs(client, f"{SET}/") if one.is_running] == [f"{SET}/d"]
+        found, _ = await list_jobs(client, f"{SET}/")
+    assert [one.name for one in found if one.is_running] == [f"{SET}/d"]
+
+
+@pytest.mark.parametrize("stale", [2, 3])
+def test_why_prefers_a_current_list_and_says_if_no_node_has_one(
+    ask: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch, stale: int
+) -> None:
+    async def list_while_catching_up(client: Client, prefix: str) -> Any:
+        found, _ = await list_jobs(client, prefix)
+        return (found[:1], True) if client.endpoint in endpoints.split(",")[:stale] else (found, False)
+
+    monkeypatch.setattr(queries, "list_jobs", list_while_catching_up)
+    answer = why(ask, SET, endpoints)
+    is_warned = any("out of date" in note for note in answer["notes"])
+    assert (len(answer["jobs"]), is_warned) == ((1, True) if stale == 3 else (len(RESULTS), False))
 
 
 HANGING = """
