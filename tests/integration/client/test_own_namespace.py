@@ -127,3 +127,35 @@ def test_commands_take_the_dot(arrange: Arrange, cli: Cli) -> None:  # noqa: F81
         )
         for line in ("get ./jobs/report", "get ./jobs/", "get --prefix ./jobs/r", "why ./jobs/report"):
             assert "shop/jobs/report" in cli(*line.split()).out
+
+
+def test_job_finds_its_namespace_at_each_call_and_runs_once_in_each(arrange: Arrange) -> None:
+    arrange(POD)
+
+    @leaderlease.once_per("24h", "./jobs/own-{tenant}")
+    def sync(tenant: str) -> str:
+        return tenant
+
+    assert sync.__wrapped__("acme") == "acme"
+    with pytest.raises(ConfigError, match=UNKNOWN):
+        sync("acme")
+    arrange({"POD_NAMESPACE": "staging"})
+    with testing.Quorum() as quorum:
+        assert sync("acme") == "acme"
+        arrange({"POD_NAMESPACE": "shop"})
+        with quorum.held_elsewhere("shop/jobs/own-acme"):
+            assert sync("acme") is None
+        assert sync("acme") == "acme"
+
+
+async def test_async_client_shares_the_shards_of_its_namespace(arrange: Arrange) -> None:
+    arrange({"POD_NAMESPACE": "shop"})
+
+    async def work(shard: int, lease: leaderlease.Lease) -> None:
+        raise LookupError(lease.name)
+
+    with testing.Quorum():
+        async with leaderlease.connect() as client:
+            await client.declare("./queues", shards=1)
+            with pytest.raises(LookupError, match="shop/queues/0"):
+                await client.shards("./queues", "alice", work)
