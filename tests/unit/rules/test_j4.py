@@ -142,6 +142,8 @@ def test_j4_node_reads_the_declaration_from_a_majority_before_it_refuses() -> No
 
 def test_j4_node_that_cannot_read_the_declaration_gives_no_final_refusal() -> None:
     cluster = with_declaration(None)
+    cluster[1].ping()  # Otherwise it would already stop for the lack of the other clocks.
+    cluster.run()
     cluster.crash(2)
     cluster.crash(3)
     client = send(cluster, 1)

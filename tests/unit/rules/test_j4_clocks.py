@@ -10,7 +10,7 @@ from leaderlease import LeaderLeaseError
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.requests.periods import AHEAD_MAX_S
 from leaderlease.node.engine.requests.wall_clocks import ANSWER_MAX_MS, STARTING_MS, wrong_clocks
-from leaderlease.paxos.messages import Peeked, Ping, Pong
+from leaderlease.paxos.messages import Peeked, Ping, Pong, Prepare
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.periods import NO_STEP, SUCCEEDED, JobRecord
 from support.core import ALICE
@@ -155,6 +155,19 @@ def test_j4_clock_that_jumps_during_a_request_writes_no_time_of_success() -> Non
     cluster.let_through()
     cluster.run(ANSWER_MS)
     assert (observe(cluster), is_sent_away(client)) == (STARTED, True)
+
+
+def test_j4_clock_that_jumps_after_a_failed_write_leaves_its_outcome_unknown() -> None:
+    cluster = measured({})
+    cluster.holds = of_kind(Prepare, source="1")
+    client = send(cluster, 2)
+    cluster.run()
+    assert ask(cluster, 1, at=2) == STARTED
+    cluster.ahead_ms["1"] = YEAR_MS
+    cluster.let_through()
+    cluster.run(1_000)
+    failed, farewell = client.inbox
+    assert (failed.code, type(farewell)) == ("unknown", wire.GoAway)
 
 
 def test_j4_node_compares_the_clocks_again_before_it_refuses() -> None:
