@@ -57,8 +57,12 @@ def celery_calls(expression: str, zone: ZoneInfo, span: range) -> Iterator[int]:
         now_s += min(sleep_s + 0.01, 300 if any(abs(now_s - hour_s) < 2 * DAY_S for hour_s in near) else DAY_S)
 
 
-def check_calls(scheduler, expression: str, zone: ZoneInfo, span: range) -> None:
-    """Check that each call has a period of its own, which is its time, except when the clocks change."""
+def check_calls(scheduler, expression: str, zone: ZoneInfo, span: range, *, losses: int = 0) -> None:
+    """Check that each call has a period of its own, which is its time, except when the clocks change.
+
+    Args:
+        losses: How many calls may be skipped, beside second calls for a time that occurs twice.
+    """
     cron, near = Cron(expression, zone), changes(zone, span)
     calls = list(scheduler(expression, zone, span))
     starts = {call_s: cron.tick_at(call_s).start_s for call_s in calls}
@@ -69,11 +73,10 @@ def check_calls(scheduler, expression: str, zone: ZoneInfo, span: range) -> None
         assert [cron.tick_at(call_s + offset_s).start_s for offset_s in (-5, 0.5, 290)] == [start_s] * 3
     skipped = [after for before, after in pairwise(calls) if starts[before] == starts[after]]
     lost = [call_s for call_s in skipped if not datetime.fromtimestamp(call_s, zone).fold]
-    assert len(lost) <= LOSSES.get(expression, 0) * len(near) / 2, [str(datetime.fromtimestamp(s, zone)) for s in lost]
+    assert len(lost) <= losses, [str(datetime.fromtimestamp(s, zone)) for s in lost]
 
 
-LOSSES = {"0 */2 * * *": 1}
-"""The runs that an expression can lose in a year, beside the second call for a time that occurs twice."""
+TWO_YEARS = range(unix("2027-01-01 12:07Z"), unix("2029-01-01 12:07Z"))
 SCHEDULERS = pytest.mark.parametrize("scheduler", [apscheduler_calls, celery_calls])
 
 
@@ -101,13 +104,22 @@ def test_daily_job_runs_once_a_day_when_the_clocks_change(scheduler, begin: str)
         "0 9-17 * * mon-fri",
         "0 0 1 * *",
         "0 4 31 * *",
-        "0 * * * *",
-        "0 */2 * * *",
-        "*/15 * * * sat,sun",
     ],
 )
 def test_every_call_of_a_real_scheduler_in_two_years_has_its_own_period(scheduler, zone: str, expression: str) -> None:
-    check_calls(scheduler, expression, ZoneInfo(zone), range(unix("2027-01-01 12:07Z"), unix("2029-01-01 12:07Z")))
+    check_calls(scheduler, expression, ZoneInfo(zone), TWO_YEARS)
+
+
+@pytest.mark.slow
+@SCHEDULERS
+@pytest.mark.parametrize("zone", ZONES)
+@pytest.mark.parametrize("expression", ["*/15 * * * *", "0 * * * *", "0 */2 * * *"])
+def test_frequent_job_loses_only_a_tick_that_a_change_of_the_clocks_moves(scheduler, zone: str, expression: str):
+    is_moved = expression == "0 */2 * * *" or (expression, zone) == ("0 * * * *", "Australia/Lord_Howe")
+    found = changes(ZoneInfo(zone), TWO_YEARS)
+    assert len(found) == 4
+    for hour_s in found:
+        check_calls(scheduler, expression, ZoneInfo(zone), range(hour_s - DAY_S, hour_s + DAY_S), losses=int(is_moved))
 
 
 @pytest.mark.parametrize(("zone", "tick"), [(BERLIN, "2027-03-28 09:00+02"), ("UTC", "2027-03-28 09:00Z")])

@@ -20,3 +20,9 @@ async def test_importing_sdk_does_not_load_heavy_dependencies(node: FakeNode) ->
     command = [sys.executable, "-P", "-c", program]
     run = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, check=True)
     assert run.stdout.strip() == ""
+
+
+def test_job_with_a_length_does_not_load_the_library_for_cron_expressions() -> None:
+    program = "import sys, leaderlease; leaderlease.once_per('1h', 'shop/jobs/a')(lambda: 0).__wrapped__()\n"
+    command = [sys.executable, "-P", "-c", program + "print('cronsim' in sys.modules)"]
+    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "False\n"

@@ -294,7 +294,7 @@ def test_call_that_waits_for_the_run_of_an_earlier_period_says_how_to_end_it() -
         with pytest.raises(TimeoutError):
             await caller.began
         (warning,) = caller.warnings
-        names(warning, "hung", "stopping its process")
+        names(warning, "hung", "kill its process")
 
     simulate(scenario)
 
