@@ -61,9 +61,7 @@ def _fields(text: str, field: str, zone_field: str, is_command: bool) -> list[st
     words = MACROS.get(text.strip().lower(), text).lower().split()
     if len(words) != 5:
         seconds = "; for seconds, use a length such as 30s" if len(words) > 5 else ""
-        refuse(
-            field, text, f"a length, or a cron expression of five fields: minute, hour, day, month, weekday{seconds}"
-        )
+        refuse(field, text, f"{FORMS}; an expression has five fields: minute, hour, day, month, weekday{seconds}")
     minute, hour, day, month, weekday = ("*" if word == "?" else word for word in words)
     if "*" not in (day, weekday):
         refuse(

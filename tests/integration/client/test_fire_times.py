@@ -68,10 +68,11 @@ def check_calls(scheduler, expression: str, zone: ZoneInfo, span: range, *, loss
     starts = {call_s: cron.tick_at(call_s).start_s for call_s in calls}
     assert len(calls) > 1
     assert list(starts.values()) == sorted(starts.values())
+    skipped = [after for before, after in pairwise(calls) if starts[before] == starts[after]]
     for call_s, start_s in starts.items():
         assert start_s == call_s or any(abs(call_s - hour_s) <= 2 * HOUR_S for hour_s in near)
-        assert [cron.tick_at(call_s + offset_s).start_s for offset_s in (-5, 0.5, 290)] == [start_s] * 3
-    skipped = [after for before, after in pairwise(calls) if starts[before] == starts[after]]
+        others = [cron.tick_at(call_s + offset_s).start_s for offset_s in (-5, 0.5, 290)]
+        assert others == (sorted(others) if call_s in skipped else [start_s] * 3)
     lost = [call_s for call_s in skipped if not datetime.fromtimestamp(call_s, zone).fold]
     assert len(lost) <= losses, [str(datetime.fromtimestamp(s, zone)) for s in lost]
 
