@@ -39,11 +39,12 @@ def commands(pages: Iterable[Path]) -> list[str]:
 
 
 def printed(page: str, words: str, *, for_kubernetes: bool = False) -> str:
-    """Return the only command on ``page`` that contains ``words``.
+    """Return the command on ``page`` that equals ``words``, or else the only one that contains them.
 
     If ``for_kubernetes`` is true, search the kubectl and helm commands.
     """
     found = [line for line in commands([DOCS / page]) if words in line]
+    found = [words] if words in found else found
     (command,) = [line for line in found if line.startswith(("kubectl", "helm")) == for_kubernetes]
     return command
 
