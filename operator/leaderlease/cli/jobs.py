@@ -7,7 +7,7 @@ import click
 
 from leaderlease.cli.output import Table, age, show_table
 from leaderlease.diagnosis.explanation import Job
-from leaderlease.diagnosis.jobs import AHEAD_MS, is_ahead, troubled
+from leaderlease.diagnosis.jobs import AHEAD_MS, troubled
 from leaderlease.wire.session.periods import shown_period
 
 JOBS_SHOWN: Final = 20
@@ -17,7 +17,7 @@ JOBS_SHOWN: Final = 20
 def show_jobs(jobs: dict[str, Job], *, is_summary: bool) -> None:
     """Print jobs by name. A summary is short, and begins with those that need attention."""
     now_ms = round(time.time() * 1_000)
-    names = list(dict.fromkeys([*troubled(jobs, now_ms), *jobs]))[:JOBS_SHOWN] if is_summary else list(jobs)
+    names = list(dict.fromkeys([*troubled(jobs), *jobs]))[:JOBS_SHOWN] if is_summary else list(jobs)
     columns = ("JOB", "RESULT", "PERIOD", "LAST SUCCESS", "RAN AT")
     show_table(Table(columns, [_row(name, jobs[name], now_ms) for name in names], shrinking=("RAN AT",), together=2))
     if len(jobs) > len(names):
@@ -25,8 +25,8 @@ def show_jobs(jobs: dict[str, Job], *, is_summary: bool) -> None:
 
 
 def _row(name: str, job: Job, now_ms: int) -> tuple[str, ...]:
-    period = shown_period(job.period_start_ms // 1_000) + (" (in the future)" if is_ahead(job, now_ms) else "")
+    period = shown_period(job.period_start_ms // 1_000) + (" (in the future)" if job.is_ahead else "")
     success = "never" if job.succeeded_at_ms is None else f"{age(job.succeeded_at_ms)} ago"
     if job.succeeded_at_ms is not None and job.succeeded_at_ms > now_ms + AHEAD_MS:
-        success = "in the future"
+        success = shown_period(job.succeeded_at_ms // 1_000)
     return (name, job.result, period, success, job.ran_at)

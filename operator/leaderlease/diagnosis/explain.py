@@ -72,11 +72,11 @@ def explain(facts: Facts) -> Explanation:
         cause = _lease_cause(facts, lease, candidates)
     cause, refusals = with_refused_clients(facts, cause)
     if (job := job_of(facts)) is not None:
-        cause = replace(cause, message=f"{cause.message}; {job_summary(job, now_ms=facts.now_ms)}")
+        cause = replace(cause, message=f"{cause.message}; {job_summary(job, now_ms=facts.agreed_ms or facts.now_ms)}")
         if job.result == RUNNING and not cause.advice:
             cause = replace(cause, advice=while_running(job))
     if facts.jobs:
-        cause = replace(cause, message=f"{cause.message}; {_jobs_summary(facts.jobs, facts.now_ms)}")
+        cause = replace(cause, message=f"{cause.message}; {_jobs_summary(facts.jobs)}")
     if job is not None or (spec is not None and (spec.keys or (facts.part and facts.parts is None))):
         # Nothing is wrong with a pod that does not ask for this job or part, or for any key.
         candidates = [(name, one) for name, one in candidates if one.reason != causes.UNKNOWN]
@@ -185,7 +185,7 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if waiting or lease.is_changing:
         return _electing(facts, waiting)
     if (job := job_of(facts)) is not None:
-        return _despite(between_runs(job, facts.now_ms), candidates)
+        return _despite(between_runs(job), candidates)
     return _candidates_cause(facts, lease, candidates)
 
 
@@ -214,7 +214,7 @@ def _part_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if waiting or lease.is_changing:
         return _electing(facts, waiting)
     if (job := job_of(facts)) is not None:
-        return _despite(between_runs(job, facts.now_ms), candidates)
+        return _despite(between_runs(job), candidates)
     return _despite(Cause(causes.FREE, f"nobody holds or waits for this {'key' if spec.keys else 'seat'}"), candidates)
 
 
@@ -240,16 +240,16 @@ def _set_cause(facts: Facts, lease: LeaseFacts, spec: Spec, candidates: Named) -
         # The operator's message has its own summary.
         return cause if cause is facts.reported else replace(cause, message=f"{summary}; {cause.message}")
     listing = () if lease.is_copy else ("To list the holders", commands.own(facts, "get", facts.name))
-    if facts.jobs and (names := troubled(facts.jobs, facts.now_ms)):
+    if facts.jobs and (names := troubled(facts.jobs)):
         listing = ("To look at one of these jobs", commands.own(facts, "why", names[0]))
     return _despite(Cause(causes.HEALTHY, summary, *listing), candidates)
 
 
-def _jobs_summary(jobs: dict[str, Job], now_ms: int) -> str:
+def _jobs_summary(jobs: dict[str, Job]) -> str:
     """Count the jobs of a set, and name some that need attention. A retired job stays failed, so no reason changes."""
     keys: defaultdict[str, list[str]] = defaultdict(list)
-    for name in troubled(jobs, now_ms):
-        keys[trouble_of(jobs[name], now_ms)].append(split_part(name)[1])
+    for name in troubled(jobs):
+        keys[trouble_of(jobs[name])].append(split_part(name)[1])
     troubles = (f"{len(named)} {trouble} ({_listed(named)})" for trouble, named in sorted(keys.items()))
     return ", ".join([f"it has {counted(len(jobs), 'job')}", *troubles])
 

@@ -55,6 +55,8 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     starts: int | None
     succeeded_at_ms: int | None
     ran_at: str
+    is_ahead: bool = False
+    """Whether that period lies in the future, so that the calls of all periods before it are skipped."""
 
 
 class JobListing(msgspec.Struct, frozen=True):

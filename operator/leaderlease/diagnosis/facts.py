@@ -234,6 +234,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         is_excluded: Whether the webhook's selector excludes the namespace. None if that is unknown.
         replacement: The seal, if the LeaderLease is known and has ``spec.replaces``.
         now_ms: The time on the wall clock, or 0 if it is unknown.
+        agreed_ms: The time on the clocks of a majority of the nodes, or 0 if it is unknown.
         is_kubectl: Whether the reader uses the kubectl plugin, rather than the ``leaderlease`` command.
         flags: The flags that the reader's next command needs to reach the same quorum or Kubernetes cluster.
         quorum: The value of ``--quorum`` that the plugin's next command needs, if any.
@@ -262,6 +263,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     is_excluded: bool | None = None
     replacement: Replacement | None = None
     now_ms: int = 0
+    agreed_ms: int = 0
     is_kubectl: bool = False
     flags: tuple[str, ...] = ()
     quorum: str = ""

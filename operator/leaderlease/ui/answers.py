@@ -14,7 +14,6 @@ from typing import Final
 import msgspec
 
 from leaderlease.diagnosis.explanation import Explanation
-from leaderlease.diagnosis.jobs import is_ahead
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.http.messages import HttpError
 from leaderlease.http.server import BUG
@@ -38,16 +37,11 @@ log = logging.getLogger("leaderlease.ui")
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """The last explanation of a lease, or else the error. Both are empty until the first attempt has ended.
-
-    Attributes:
-        jobs_ahead: The jobs of a set whose latest period lies in the future.
-    """
+    """The last explanation of a lease, or else the error. Both are empty until the first attempt has ended."""
 
     explanation: Explanation | None = None
     error: str = ""
     is_current: bool = False
-    jobs_ahead: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
@@ -118,10 +112,7 @@ class Answers:
     async def _ask(self, name: str) -> Answer:
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                explanation = await self._explain(name)
-            now_ms = round(time.time() * 1_000)
-            ahead = tuple(name for name, job in (explanation.jobs or {}).items() if is_ahead(job, now_ms))
-            return Answer(explanation, jobs_ahead=ahead)
+                return Answer(await self._explain(name))
         except TimeoutError:
             return Answer(error=f"no answer within {TIMEOUT_S:g} s")
         except LeaderLeaseError as error:

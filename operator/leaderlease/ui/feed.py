@@ -22,7 +22,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.client.sdk import Client
-from leaderlease.diagnosis.jobs import FAILED, UNFINISHED, is_ahead, read_jobs
+from leaderlease.diagnosis.jobs import FAILED, UNFINISHED, read_jobs
 from leaderlease.diagnosis.sets import read_parts
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.parsing.names import split_part
@@ -246,9 +246,8 @@ class TableFeed:
         listing = await read_jobs(client, self.prefix)
         self._note_on_jobs = listing.note
         results: defaultdict[str, Counter[str]] = defaultdict(Counter)
-        now_ms = round(time.time() * 1_000)
         for name, job in listing.jobs.items():
-            results[split_part(name)[0]]["ahead" if is_ahead(job, now_ms) else job.result] += 1
+            results[split_part(name)[0]]["ahead" if job.is_ahead else job.result] += 1
         counts = {
             name: JobCounts(total=one.total(), failed=one[FAILED], unfinished=one[UNFINISHED], ahead=one["ahead"])
             for name, one in results.items()

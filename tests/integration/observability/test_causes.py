@@ -226,7 +226,7 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     causes.JOB_SUCCEEDED: ((partial(job_at, SUCCEEDED), QUIET),),
     causes.JOB_FAILED: ((partial(job_at, FAILED), QUIET),),
     causes.JOB_UNFINISHED: ((partial(job_at, 1), QUIET),),
-    # To the nodes, it is a period like any other. Only the reader's clock shows that it lies ahead.
+    # To the metrics, it is a period like any other.
     causes.JOB_IN_FUTURE: (),
     # Their shards still have owners. ``test_situations.py`` has the warning about a drain.
     causes.OWNER_SILENT: (),

@@ -88,7 +88,7 @@ def test_set_names_a_few_jobs_of_each_trouble_and_stays_healthy() -> None:
         "lost": replace(DONE, step=1),
         **{f"sync-{number}": replace(DONE, step=FAILED) for number in range(5)},
     }
-    jobs = {f"shop/billing/{key}": job_from(record, is_held=False) for key, record in records.items()}
+    jobs = {f"shop/billing/{key}": job_from(record, is_held=False, now_ms=NOW_MS) for key, record in records.items()}
     found = explained(lease=LeaseFacts(spec=Spec(3_000, keys=True)), jobs=jobs, now_ms=NOW_MS)
     assert (found.reason, found.jobs) == ("Healthy", jobs)
     troubles = ("5 failed (sync-0, sync-1, sync-2 and 2 more)", "1 unfinished (lost)", "in the future (early)")

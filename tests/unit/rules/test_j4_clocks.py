@@ -224,6 +224,21 @@ def test_every_node_words_the_warning_alike_until_the_member_is_down(ahead_ms: i
     assert cluster[2].sessions.clocks.warnings() == {}
 
 
+@pytest.mark.parametrize(
+    ("size", "ahead_ms", "is_agreed"),
+    [(3, {"1": YEAR_MS}, True), (3, {"1": LATE_MS}, True), (3, {"1": YEAR_MS, "2": LATE_MS}, False), (1, {}, False)],
+)
+def test_reader_gets_the_time_of_the_majority_and_never_that_of_a_single_clock(
+    size: int, ahead_ms: dict[str, int], is_agreed: bool
+) -> None:
+    cluster = measured(ahead_ms, size)
+    client, expected_ms = cluster[1].client(), cluster.now_ms if is_agreed else 0
+    client.tell(wire.JobsRequest(1))
+    client.tell(wire.DetailsRequest(2, NAME))
+    cluster.run(ANSWER_MS)
+    assert [answer.agreed_ms for answer in client.inbox] == [pytest.approx(expected_ms, abs=ANSWER_MS)] * 2
+
+
 # --- callers ---------------------------------------------------------------------------------------------------------
 
 

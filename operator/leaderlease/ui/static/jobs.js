@@ -11,10 +11,9 @@ const RESULTS = Object.keys(TONES);
 const COLUMNS = ["Job", "Result", "Latest period", "Latest success"];
 
 /** Returns the jobs in an answer of `why`, in the order of the rows. */
-export function jobsOf({ explanation, jobs_ahead }) {
-  const ahead = new Set(jobs_ahead);
+export function jobsOf({ explanation }) {
   const jobs = Object.entries(explanation?.jobs ?? {}).map(([name, job]) =>
-    ({ ...job, name, key: name.split("/")[2], result: ahead.has(name) ? "In the future" : job.result }));
+    ({ ...job, name, key: name.split("/")[2], result: job.is_ahead ? "In the future" : job.result }));
   return jobs.sort((a, b) => RESULTS.indexOf(a.result) - RESULTS.indexOf(b.result));
 }
 

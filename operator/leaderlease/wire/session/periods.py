@@ -82,12 +82,13 @@ class JobInfo(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Jobs(SessionMessage, frozen=True, tag="JOBS"):
-    """The answer to ``JobsRequest``. ``after`` and ``is_stale`` are as in ``Leases``."""
+    """The answer to ``JobsRequest``. Its other fields are as in ``Leases`` and ``Details``."""
 
     request: int
     items: tuple[JobInfo, ...]
     after: str = ""
     is_stale: bool = False
+    agreed_ms: int = 0
 
 
 def shown_period(start_s: int) -> str:
