@@ -199,8 +199,7 @@ class TableFeed:
             if own is None or _progress(own) < _progress(other):
                 infos[other.name] = other
                 self._needs_list.set()
-        specs = await self._read_declarations(client)
-        jobs, sets_of_jobs = await self._count_jobs(client)
+        specs, (jobs, sets_of_jobs) = await asyncio.gather(self._read_declarations(client), self._count_jobs(client))
         sets = sets_of_jobs | await _count_parts(client, specs)
         behind = [name for name, info in infos.items() if self._is_behind(name, info, version)]
         for name in behind[:READS_MAX]:

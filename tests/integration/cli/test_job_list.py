@@ -5,6 +5,7 @@ import json
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -20,6 +21,7 @@ from leaderlease.client.queries import list_jobs, raise_record
 from leaderlease.client.requester import Requester
 from leaderlease.diagnosis import jobs
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.node.engine.requests.periods import AHEAD_MAX_S
 from leaderlease.wire.session.periods import FAILED, SUCCEEDED
 from support.commands import Cli
 from support.durations import LONG_LEASE, SHORT_LEASE
@@ -30,13 +32,13 @@ SET = "shop/jobs"
 RESULTS = {f"{SET}/a": "Succeeded", f"{SET}/b": "Failed", f"{SET}/c": "Unfinished", f"{SET}/d": "Running"}
 
 
-def record(endpoints: str, steps: dict[str, int]) -> None:
-    """Record a step of each job in the period that begins a minute after 1970."""
+def record(endpoints: str, steps: dict[str, int], *, start_s: int = 60) -> None:
+    """Record a step of each job, by default in the period that begins a minute after 1970."""
 
     async def write() -> None:
         async with connect(endpoints) as client:
             for name, step in steps.items():
-                await raise_record(client, name, start_s=60, step=step, timeout_s=PATIENCE_S)
+                await raise_record(client, name, start_s=start_s, step=step, timeout_s=PATIENCE_S)
 
     asyncio.run(write())
 
@@ -87,6 +89,51 @@ def test_why_names_the_troubled_jobs_of_a_healthy_set_and_leads_to_one(ask: Cli,
     assert ask(*answer["command"].split()[1:]).out.startswith(f"{SET}/b: JobFailed")
 
 
+@pytest.mark.parametrize(("reader_s", "period_s"), [(-3_600, 0), (3_600, AHEAD_MAX_S)])
+def test_period_is_in_the_future_by_the_clocks_of_the_nodes_whatever_the_reader_has(
+    ask: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch, reader_s: int, period_s: int
+) -> None:
+    parent, now, is_ahead = f"clock/jobs-{period_s}", time.time, period_s > 0
+    assert ask("declare", parent, "--keys").code == 0
+    record(endpoints, {f"{parent}/a": SUCCEEDED}, start_s=int(now()) + period_s)
+    monkeypatch.setattr(time, "time", lambda: now() + reader_s)
+    answer = why(ask, f"{parent}/a", endpoints)
+    assert (answer["code"], answer["reason"]) == ((77, "JobInFuture") if is_ahead else (0, "JobSucceeded"))
+    texts = (answer["message"], why(ask, parent, endpoints)["message"], ask("get", parent).out)
+    assert ["in the future" in text for text in texts] == [is_ahead] * 3
+
+
+def test_get_of_one_job_shows_its_row_and_keeps_its_json(ask: Cli, endpoints: str) -> None:
+    record(endpoints, {"one/job": FAILED, "one/job-2": SUCCEEDED})
+    for name, result in {**RESULTS, "one/job": "Failed"}.items():
+        ran = ask("get", name)
+        assert (ran.code, results(ran.out), ran.err) == (0, {name: result}, "")
+    assert json.loads(ask("get", f"{SET}/d", "-o", "json").out)["name"] == f"{SET}/d"
+
+
+@pytest.mark.parametrize("target", [SET, f"{SET}/", "--prefix=shop/"])
+def test_get_asks_for_jobs_beside_the_leases_and_not_at_all_for_names(
+    ask: Cli, monkeypatch: pytest.MonkeyPatch, target: str
+) -> None:
+    """While a majority is frozen, each list takes a second."""
+    steps, list_leases = [], Client.list
+
+    async def note_leases(*given: Any, **named: Any) -> Any:
+        found = await list_leases(*given, **named)
+        steps.append("leases are listed")
+        return found
+
+    async def note_jobs(client: Client, prefix: str) -> Any:
+        steps.append("jobs are asked for")
+        return await list_jobs(client, prefix)
+
+    monkeypatch.setattr(Client, "list", note_leases)
+    monkeypatch.setattr(queries, "list_jobs", note_jobs)
+    assert (ask("get", target, "-o", "name").code, set(steps)) == (0, {"leases are listed"})
+    steps.clear()
+    assert (ask("get", target).code, steps[0]) == (0, "jobs are asked for")
+
+
 def test_summary_is_short_and_begins_with_the_failed_job(ask: Cli, endpoints: str) -> None:
     assert ask("declare", "many/jobs", "--keys").code == 0
     steps = {f"many/jobs/{number:02}": SUCCEEDED for number in range(JOBS_SHOWN + 2)} | {"many/jobs/z": FAILED}
@@ -116,8 +163,8 @@ async def test_job_whose_lease_was_read_too_early_is_not_unfinished(
 
     monkeypatch.setattr(Requester, "read_pages", read_before_the_grant)
     async with connect(endpoints, timeout=PATIENCE_S) as client:
-        found, _ = await list_jobs(client, f"{SET}/")
-    assert [one.name for one in found if one.is_running] == [f"{SET}/d"]
+        found = await list_jobs(client, f"{SET}/")
+    assert [one.name for one in found.items if one.is_running] == [f"{SET}/d"]
 
 
 @pytest.mark.parametrize("stale", [2, 3])
@@ -125,8 +172,9 @@ def test_why_prefers_a_current_list_and_says_if_no_node_has_one(
     ask: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch, stale: int
 ) -> None:
     async def list_while_catching_up(client: Client, prefix: str) -> Any:
-        found, _ = await list_jobs(client, prefix)
-        return (found[:1], True) if client.endpoint in endpoints.split(",")[:stale] else (found, False)
+        found = await list_jobs(client, prefix)
+        is_stale = client.endpoint in endpoints.split(",")[:stale]
+        return replace(found, items=found.items[:1], is_stale=True) if is_stale else found
 
     monkeypatch.setattr(queries, "list_jobs", list_while_catching_up)
     answer = why(ask, SET, endpoints)

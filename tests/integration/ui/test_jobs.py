@@ -3,15 +3,18 @@
 import asyncio
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 import leaderlease
 from leaderlease import blocking
 from leaderlease.client.queries import raise_record
+from leaderlease.diagnosis.jobs import read_jobs
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.engine.requests.periods import AHEAD_MAX_S
+from leaderlease.ui import feed
+from leaderlease.ui.table import Table
 from leaderlease.wire.session.periods import FAILED, SUCCEEDED
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S
@@ -62,6 +65,30 @@ def test_row_counts_the_jobs_of_its_set_or_lease(ui: Ui) -> None:
     }
     tab.until("live", lambda: {name: tab.leases.get(name, {}).get("jobs") for name in expected} == expected)
     assert [name for name in expected if "parts" not in tab.leases[name]] == ["shop/single"]
+
+
+def test_jobs_are_asked_for_beside_the_declarations(quorum: LocalQuorum, monkeypatch: pytest.MonkeyPatch) -> None:
+    """While a majority is frozen, each list delays the first screen."""
+    steps, declared = [], leaderlease.Client.declared
+
+    async def note_declarations(client: leaderlease.Client, prefix: str) -> Any:
+        found = await declared(client, prefix)
+        steps.append("declarations are listed")
+        return found
+
+    async def note_jobs(client: leaderlease.Client, prefix: str) -> Any:
+        steps.append("jobs are asked for")
+        return await read_jobs(client, prefix)
+
+    async def fill() -> None:
+        async with leaderlease.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
+            await feed.TableFeed(Table(), (), prefix="", own_prefix="")._list(client, "cluster")
+
+    monkeypatch.setattr(leaderlease.Client, "declared", note_declarations)
+    monkeypatch.setattr(feed, "read_jobs", note_jobs)
+    with ThreadPoolExecutor() as pool:
+        pool.submit(asyncio.run, fill()).result()
+    assert steps == ["jobs are asked for", "declarations are listed"]
 
 
 def test_failed_job_is_found_from_the_first_screen(page: "Page", ui: Ui) -> None:
