@@ -412,9 +412,12 @@ def _not_declared(facts: Facts) -> Cause:
             advice = f"Create the LeaderLease {facts.short_name} with keys or shards, or choose one of those that exist"
         return Cause(causes.NOT_DECLARED, message, advice, commands.kubectl(facts, "get", "leaderleases"))
     if facts.part:
-        advice = f"Declare it, {RESTART}. For shards, replace --keys with --shards COUNT"
+        advice = (
+            f"Declare it, {RESTART}. For scheduled jobs, use a duration of {JOB_DURATION_S}s. "
+            "For shards, replace --keys with --shards COUNT"
+        )
         return Cause(
-            causes.NOT_DECLARED, message, advice, commands.declare(facts, Spec(JOB_DURATION_S * 1_000, keys=True))
+            causes.NOT_DECLARED, message, advice, commands.declare(facts, Spec(DURATION_DEFAULT_MS, keys=True))
         )
     return Cause(
         causes.NOT_DECLARED, message, f"Declare it, {RESTART}", commands.declare(facts, Spec(DURATION_DEFAULT_MS))

@@ -7,10 +7,11 @@ from msgspec.structs import replace
 
 from leaderlease.errors import CauseCode
 from leaderlease.node.engine.requests import periods
-from leaderlease.node.engine.requests.auth import Principal
+from leaderlease.node.engine.requests.auth import ADMIN, Principal
 from leaderlease.node.engine.requests.periods import AHEAD_MAX_S
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.periods import FAILED, NO_STEP, SUCCEEDED, JobRecord
+from support.core import ALICE
 from support.jobs import START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Cluster, between, declare, nowhere
 from support.refusals import refused
@@ -192,3 +193,15 @@ def test_j4_records_count_only_against_their_own_declaration(monkeypatch: pytest
     fill(cluster, f"{NAME}/job-", FEW)
     declare(cluster, None)
     fill(cluster, "bank/job-", FEW)
+
+
+@pytest.mark.parametrize("is_pod", [False, True])
+def test_only_the_caller_of_a_job_is_advised_to_declare_a_long_duration(is_pod: bool) -> None:
+    """With it, the locks and shards of a crashed holder would move ten times later."""
+    cluster, name = with_declaration(None), f"{NAME}/report"
+    by, holder = (POD, replace(ALICE, pod_uid=POD.pod_uid)) if is_pod else (ADMIN, ALICE)
+    locker = cluster[1].client()
+    locker.session = cluster[1].sessions.open(locker, "", by)
+    locker.acquire(holder, name=name)
+    refusals = (ask(cluster, 1, name=name, by=by), *locker.inbox)
+    assert [(one.cause, "30s" in one.text) for one in refusals] == [("NotDeclared", True), ("NotDeclared", False)]

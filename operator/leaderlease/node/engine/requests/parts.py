@@ -12,15 +12,13 @@ def undeclared(name: str, *, is_pod: bool) -> Refusal:
     return Refusal(CauseCode.NOT_DECLARED, f"{name} is not declared; declare it first: {how}")
 
 
-def name_refusal(name: str, spec: Spec | None, *, is_pod: bool) -> Refusal | None:
+def name_refusal(name: str, spec: Spec | None, *, is_pod: bool, is_job: bool = False) -> Refusal | None:
     """Return why a name does not fit the kind of its declaration, or None if it does."""
     parent, part = split_part(name)
     if spec is None:
-        how = (
-            f"create the LeaderLease {parent} with keys or shards (for jobs: keys, and leaseDuration {JOB_DURATION_S}s)"
-            if is_pod
-            else f"leaderlease declare {parent} --keys --duration {JOB_DURATION_S}s (or --shards N)"
-        )
+        fields = f"keys and leaseDuration {JOB_DURATION_S}s" if is_job else "keys or shards"
+        options = f"--keys --duration {JOB_DURATION_S}s" if is_job else "--keys (or --shards N)"
+        how = f"create the LeaderLease {parent} with {fields}" if is_pod else f"leaderlease declare {parent} {options}"
         text = f"{name} is not declared; declare its set first: {how}"
         return Refusal(CauseCode.NOT_DECLARED, text) if part else None
     if spec.keys and not part:
