@@ -1,6 +1,7 @@
 """Parses the period and the zone of a job. It refuses what schedulers read in different ways, which would lose runs."""
 
 import re
+import time
 from contextlib import suppress
 from datetime import UTC, datetime, timezone, tzinfo
 from typing import Final
@@ -11,6 +12,7 @@ from leaderlease.client.core.ticks import Cron, Length, Schedule
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.values import parse_text, refuse, shown
 
+HOUR_S: Final = 3_600
 EXPRESSION_CHARS_MAX: Final = 1_000
 MACROS: Final = {
     "@hourly": "0 * * * *",
@@ -47,9 +49,19 @@ def parse_schedule(period: object, zone: object, *, is_command: bool = False) ->
     if length_s or not isinstance(period, str) or not re.search(r"[@*]|\S\s+\S", period):
         refuse(field, period, FORMS if is_command else f"{FORMS}, and the first argument")
     fields = _fields(parse_text(period, field, EXPRESSION_CHARS_MAX, is_plain=False), field, zone_field, is_command)
-    if zone is None and set(fields[1:]) != {"*"}:
+    cron = Cron(" ".join(fields), UTC if zone is None else _zone(zone, zone_field))
+    if zone is None and (set(fields[1:]) != {"*"} or _loses_local_ticks(cron)):
         raise ConfigError(f"{zone_field} is missing: {shown(period)} needs {ZONES}")
-    return Cron(" ".join(fields), UTC if zone is None else _zone(zone, zone_field))
+    return cron
+
+
+def _loses_local_ticks(hourly: Cron) -> bool:
+    """Return whether two ticks in the host's zone would share a period, as with ``0,10 * * * *`` in India."""
+    for offset_s in {time.timezone % HOUR_S, time.altzone % HOUR_S} - {0}:
+        ticks_s = {hourly.tick_at(now_s).start_s % HOUR_S for now_s in range(0, HOUR_S, 60)}
+        if len({hourly.tick_at(tick_s + offset_s).start_s % HOUR_S for tick_s in ticks_s}) < len(ticks_s):
+            return True
+    return False
 
 
 def _fields(text: str, field: str, zone_field: str, is_command: bool) -> list[str]:

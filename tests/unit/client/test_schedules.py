@@ -1,5 +1,7 @@
 """What people write as the period and the zone of a job."""
 
+import time
+from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
 
@@ -75,6 +77,31 @@ def test_zone_is_a_name_or_an_object(zone: object, hour: int) -> None:
 @pytest.mark.parametrize("period", ["0 * * * *", "0 * ? * *", "@hourly"])
 def test_expression_that_restricts_only_the_minute_needs_no_zone(period: str) -> None:
     assert parse_schedule(period, None) == Cron("0 * * * *", UTC)
+
+
+@pytest.fixture
+def host_zone(request: pytest.FixtureRequest) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", request.param)
+        time.tzset()
+        yield
+    time.tzset()
+
+
+@pytest.mark.usefixtures("host_zone")
+@pytest.mark.parametrize("host_zone", ["IST-5:30", "NPT-5:45", "NST3:30"], indirect=True)
+def test_minutes_need_a_zone_if_two_ticks_in_the_zone_of_the_host_would_share_a_period() -> None:
+    with raises(ConfigError, "timezone", "missing", "0,10 * * * *"):
+        parse_schedule("0,10 * * * *", None)
+    assert parse_schedule("0,10 * * * *", "UTC")
+    for minutes in ("0", "*", "*/20", "10,40"):
+        assert parse_schedule(f"{minutes} * * * *", None) == Cron(f"{minutes} * * * *", UTC)
+
+
+@pytest.mark.usefixtures("host_zone")
+@pytest.mark.parametrize("host_zone", ["UTC0", "CET-1CEST"], indirect=True)
+def test_uneven_minutes_need_no_zone_on_a_host_whose_offset_is_whole_hours() -> None:
+    assert parse_schedule("0,10 * * * *", None) == Cron("0,10 * * * *", UTC)
 
 
 @pytest.mark.parametrize(
