@@ -51,6 +51,8 @@ def test_field_is_filled_with_the_plain_text_of_its_value(key, value, filled):
         ("{tenant}/jobs/a", "only in its key"),
         ("shop/jobs/{tenant", "{{"),
         ("shop/jobs/tenant}", "{{"),
+        ("shop/jobs/{literal}", "{{"),
+        ('shop/jobs/{"a": 1}', "{{"),
         ("shop/jobs/{tenant:>4}", "format"),
         ("shop/jobs/{tenant!r}", "conversion"),
         ("shop/jobs/{}", "such as {tenant}"),

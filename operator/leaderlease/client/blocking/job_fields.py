@@ -18,6 +18,7 @@ CONTEXT: Final = "ctx"
 """The parameter in which arq passes its own state."""
 INT_BITS_MAX: Final = 4 * TEXT_KEY_BYTES_MAX
 """No key has room for a longer number, and Python refuses to print a much longer one."""
+BRACES: Final = "for a brace itself, write {{ or }}"
 
 _FIELD: Final = re.compile(r"(?P<parameter>[^\W\d]\w*)(\.\w+|\[[^\[\]]+\])*")
 _ANY_CALL: Final = inspect.signature(lambda *args, **kwargs: None)
@@ -66,7 +67,7 @@ class Template:
         try:
             parts = list(Formatter().parse(name))
         except ValueError:
-            refuse("lease name", name, "a name in which each { has its }; for a brace itself, write {{ or }}")
+            refuse("lease name", name, "a name in which each { has its }; " + BRACES)
         for literal, field, form, conversion in parts:
             self._literals[-1] += literal
             if field is None:
@@ -75,7 +76,7 @@ class Template:
                 refuse("lease name", name, "a name with fields only in its key, such as shop/jobs/sync-{tenant}")
             if form or conversion or not _FIELD.fullmatch(field):
                 allowed = "a name with fields such as {tenant} or {self.id}, without a format or a conversion"
-                refuse("lease name", name, allowed)
+                refuse("lease name", name, f"{allowed}; {BRACES}")
             if not self._literals[-1]:
                 refuse("lease name", name, "a name with text between its fields, such as {region}:{tenant}")
             self._fields.append(field)
@@ -89,7 +90,7 @@ class Template:
             if (parameter := re.split(r"[.\[]", field)[0]) not in signature.parameters:
                 raise ConfigError(
                     f"{self.text}: the field {{{field}}} needs a parameter {parameter}, but the job has "
-                    + (", ".join(signature.parameters) or "none")
+                    + f"{', '.join(signature.parameters) or 'none'}; {BRACES}"
                 )
         return signature
 
