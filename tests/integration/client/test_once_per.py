@@ -21,6 +21,7 @@ from datetime import timedelta
 from multiprocessing.pool import ThreadPool
 from types import SimpleNamespace
 
+import anyio
 import pytest
 from apscheduler.schedulers.background import BackgroundScheduler
 
@@ -130,7 +131,8 @@ def test_only_the_first_call_of_a_process_tries_an_endpoint_that_does_not_answer
             while True:
                 silent.accept()[0].close()
         clock.now_s += HOUR_S
-        assert call(lambda: "second") == "second"
+        with ThreadPoolExecutor(2) as pool:  # All threads share the memory.
+            assert set(pool.map(call, [lambda: "second"] * 2)) == {"second", None}
         with pytest.raises(BlockingIOError):
             silent.accept()
 
@@ -286,17 +288,43 @@ def test_other_forms_of_a_future_are_refused_but_not_those_that_the_job_waited_f
     assert run("waited", lambda: [done]) == [done]
 
 
-def test_async_job_may_return_data_that_can_be_awaited(name):
-    class Row:
+def test_job_may_return_a_row_that_can_be_awaited(job):
+    class Model:
         def __await__(self):
-            yield
+            yield from ()
+            return self
+
+    class SavedQuery(Model): ...
+
+    call = job()
+    assert isinstance(call(SavedQuery), Model)
+    assert call(never) is None
+
+
+def test_job_that_returns_a_query_without_awaiting_it_is_refused(job):
+    class Query:
+        def __await__(self):
+            never()
+
+    class Delete(Query): ...
+
+    with raises(ConfigError, "finish the work"):
+        job()(Delete)
+
+
+@pytest.mark.parametrize("steps", [lambda: (yield), lambda: iter(()), fail(RuntimeError("no running event loop"))])
+def test_only_an_async_job_may_return_any_other_object_that_can_be_awaited(name, steps):
+    class Handle:
+        def __await__(self):
+            return steps()
 
     @once_per("1h", name)
     async def run():
-        return Row()
+        return Handle()
 
-    assert isinstance(asyncio.run(run()), Row)
-    assert asyncio.run(run()) is None
+    assert isinstance(asyncio.run(run()), Handle)
+    with raises(ConfigError, "finish the work"):
+        once_per("1h", f"{name}-plain")(lambda: Handle())()
 
 
 @pytest.mark.parametrize("reaction", ["caught", "replaced", pytest.param("raised", marks=pytest.mark.slow)])
@@ -331,22 +359,130 @@ def test_j3_cancelled_job_is_taken_over_only_after_the_time_that_check_has_allow
     assert starts[1] >= starts[0] + 0.5
 
 
-def test_job_whose_own_task_group_or_timeout_cancels_it_has_a_result(name):
+async def cancel_itself():
+    """Survive three cancellations, of which Python 3.11 leaves two counted."""
+
     async def failing():
         await asyncio.sleep(0)
         raise OSError
 
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(0):
+            await asyncio.Event().wait()
+    with contextlib.suppress(ExceptionGroup):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(failing())
+    with contextlib.suppress(asyncio.CancelledError):  # The timeout of an older library.
+        asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
+        await asyncio.Event().wait()
+    return "done"
+
+
+def test_job_whose_own_task_group_or_timeout_cancels_it_has_a_result(name):
+    inner = once_per("1h", f"{name}-inner")(cancel_itself)
+
+    @once_per("1h", name)
+    async def outer():
+        return await inner(), await cancel_itself()
+
+    assert [asyncio.run(one()) for one in (outer, outer, inner)] == [("done", "done"), None, None]
+
+
+@pytest.mark.parametrize("by", ["a method that was bound earlier", "Ctrl-C", "the timeout of an outer job"])
+def test_j3_own_cancellations_of_a_job_do_not_hide_that_of_its_call(name, by):
+    @once_per("1h", name)
+    async def run(cancel):
+        await cancel_itself()
+        with contextlib.suppress(asyncio.CancelledError):
+            if cancel():
+                await asyncio.Event().wait()
+        return "ran"
+
+    @once_per("1h", f"{name}-outer")
+    async def main():
+        loop, outside, cancel = asyncio.get_running_loop(), contextvars.copy_context(), asyncio.current_task().cancel
+        async with asyncio.timeout(None) as timeout:
+            ways = {
+                "a method that was bound earlier": lambda: loop.call_soon(cancel, context=contextvars.Context()),
+                "Ctrl-C": lambda: signal.raise_signal(signal.SIGINT) or True,
+                "the timeout of an outer job": lambda: outside.run(timeout.reschedule, 0) or True,
+            }
+            await run(ways[by])
+
+    asyncio.run(main())
+    assert asyncio.run(run(bool)) == "ran"
+
+
+def test_j3_cancelled_job_has_no_result_if_the_cleanup_of_its_task_group_fails(name):
+    """Since Python 3.13, the group then repeats the cancellation."""
+
+    async def child(cancel):
+        cancel()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            raise OSError
+
+    @once_per("1h", name)
+    async def run(cancel):
+        async with asyncio.TaskGroup() as group:
+            if cancel:
+                group.create_task(child(cancel))
+        return "ran"
+
+    async def main():
+        outside, task = contextvars.copy_context(), asyncio.current_task()
+        await run(lambda: outside.run(task.cancel))
+
+    with pytest.raises((ExceptionGroup, asyncio.CancelledError)):
+        asyncio.run(main())
+    assert asyncio.run(run(None)) == "ran"
+
+
+def test_async_job_that_returns_before_a_cancellation_reaches_it_has_a_result(name):
+    @once_per("1h", name)
+    async def run(work):
+        work()
+
+    with pytest.raises(KeyboardInterrupt):
+        asyncio.run(run(lambda: signal.raise_signal(signal.SIGINT)))
+    asyncio.run(run(never))
+
+
+def test_async_job_shares_the_task_and_the_context_of_its_caller(name):
+    """A decorator above it may commit the session of the current task."""
+    variable = contextvars.ContextVar("variable", default=None)
+
     @once_per("1h", name)
     async def run():
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(0):
-                await asyncio.Event().wait()
-        with contextlib.suppress(ExceptionGroup):
-            async with asyncio.TaskGroup() as group:
-                group.create_task(failing())
-        return "done"
+        variable.set(asyncio.current_task())
 
-    assert [asyncio.run(run()), asyncio.run(run())] == ["done", None]
+    async def main():
+        task = asyncio.current_task()
+        before = (task.cancel, task.uncancel)
+        await run()
+        assert variable.get() is task
+        assert (task.cancel, task.uncancel) == before
+
+    asyncio.run(main())
+
+
+def test_shield_of_anyio_protects_an_async_job_from_the_scope_of_its_caller(name):
+    @once_per("1h", name)
+    async def run(cancel):
+        with anyio.CancelScope(shield=True):
+            cancel()
+            await anyio.to_thread.run_sync(steps.append, "written")
+            steps.append("committed")
+
+    async def main():
+        with anyio.CancelScope() as scope:
+            await run(scope.cancel)
+
+    steps = []
+    asyncio.run(main())
+    assert steps == ["written", "committed"]
+    asyncio.run(run(never))
 
 
 def test_async_job_outside_asyncio_is_refused(name):
