@@ -61,7 +61,6 @@ def test_json_is_printed_although_a_member_hangs(cli: Cli, nodes: LocalQuorum, m
     assert (ran.code, found["epoch"], found["unfinished"]) == (75, 2, ["node-2"])
 
 
-@pytest.mark.slow
 def test_member_that_is_down_from_the_start_causes_only_a_warning(cli: Cli, nodes: LocalQuorum) -> None:
     nodes.kill(nodes.nodes[2])
     at_one = ("--endpoints", nodes.endpoints[0])
