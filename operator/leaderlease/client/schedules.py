@@ -47,7 +47,8 @@ def parse_schedule(period: object, zone: object, *, is_command: bool = False) ->
             )
         return Length(length_s)
     if length_s or not isinstance(period, str) or not re.search(r"[@*]|\S\s+\S", period):
-        refuse(field, period, FORMS if is_command else f"{FORMS}, and the first argument")
+        is_name = not is_command and isinstance(period, str) and "/" in period
+        refuse(field, period, f"{FORMS}; the period is the first argument" if is_name else FORMS)
     fields = _fields(parse_text(period, field, EXPRESSION_CHARS_MAX, is_plain=False), field, zone_field, is_command)
     cron = Cron(" ".join(fields), UTC if zone is None else _zone(zone, zone_field))
     if zone is None and (set(fields[1:]) != {"*"} or _loses_local_ticks(cron)):
@@ -85,7 +86,7 @@ def _fields(text: str, field: str, zone_field: str, is_command: bool) -> list[st
         refuse(
             field,
             text,
-            "a cron expression with weekdays by name, such as mon-fri, because APScheduler counts from Monday",
+            "a cron expression with weekdays in three letters, such as mon-fri, because APScheduler counts from Monday",
         )
     weekday = re.sub(r"(?<!sun)-sun", "-7", weekday)  # APScheduler's week ends with Sunday, as in sat-sun.
     if problem := _problem(minute, hour, day, "*", weekday) or _problem("*", "*", "*", month, "*"):

@@ -18,6 +18,7 @@ import time
 import weakref
 from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import timedelta
+from functools import partial
 from multiprocessing.pool import ThreadPool
 from types import SimpleNamespace
 
@@ -560,6 +561,41 @@ def test_values_that_give_one_name_are_never_skipped_in_silence(name, caplog):
     names(*logged(caplog, logging.WARNING), "separate the fields")
     with raises(ConfigError, "separate the fields"):
         sync("eu", "west-a")
+
+
+class Tenant:
+    def __init__(self, name):
+        self.name = name
+
+    def sync(self):
+        return self.name
+
+
+def closure(tenant):
+    return lambda: tenant
+
+
+@pytest.mark.parametrize(
+    "job_for",
+    [
+        closure,
+        pytest.param(lambda tenant: closure(Tenant(tenant)), id="closure with an object"),
+        pytest.param(lambda tenant: partial(str.lower, tenant), id="partial"),
+        pytest.param(lambda tenant: Tenant(tenant).sync, id="method"),
+    ],
+)
+def test_copy_of_a_job_with_other_values_is_never_skipped_in_silence(name, caplog, job_for):
+    first, *others = [once_per("1h", name)(job_for(tenant)) for tenant in "abc"]
+    assert first() is not None
+    assert (first(), logged(caplog, logging.WARNING, 0)) == (None, [])
+    assert [other() for other in others] == [None, None]
+    [warning] = logged(caplog, logging.WARNING)
+    names(warning, name, "closure", "name of its own")
+
+
+def test_copy_of_a_job_with_the_same_values_is_skipped_without_a_warning(name, caplog):
+    copies = [once_per("1h", name)(closure("".join(letters))) for letters in (["a", "b"], ["a", "b"])]
+    assert ([copy() for copy in copies], logged(caplog, logging.WARNING, 0)) == (["ab", None], [])
 
 
 def test_second_function_with_the_same_fields_or_the_filled_name_is_refused(name):

@@ -4,7 +4,9 @@ import inspect
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from string import Formatter
 from typing import Final, NamedTuple
 from uuid import UUID
@@ -81,6 +83,8 @@ class Template:
                 refuse("lease name", name, "a name with text between its fields, such as {region}:{tenant}")
             self._fields.append(field)
             self._literals.append("")
+        if "/" not in name:
+            refuse("lease name", name, "a key of a set, such as ./jobs/report, or a lease, such as shop/report")
         self.shape = arguments.written_name(self._joined(["{}"] * len(self._fields)))
 
     def signature_of(self, function: Callable[..., object]) -> inspect.Signature:
@@ -163,6 +167,21 @@ class Template:
             found = re.fullmatch(first + "".join(f"({one.form}{lazy}){re.escape(after)}" for one, after in pairs), name)
             splits.add(found and found.groups())
         return len(splits) > 1
+
+
+def captured_by(function: object) -> int:
+    """Return a hash of what a function carries along: the values of a closure or a ``partial``, or its ``self``."""
+    values: list[object] = []
+    while isinstance(function, partial):
+        values += (*function.args, *function.keywords.values())
+        function = function.func
+    if inspect.ismethod(function):
+        values.append(function.__self__)
+    if inspect.isroutine(function):
+        for cell in getattr(inspect.unwrap(function), "__closure__", None) or ():
+            with suppress(ValueError):  # The variable is assigned later.
+                values.append(cell.cell_contents)
+    return hash(tuple(_plain(value) or id(value) for value in values))
 
 
 def _arguments(bound: inspect.BoundArguments) -> Iterator[tuple[str, object]]:

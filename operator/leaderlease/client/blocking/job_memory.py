@@ -30,9 +30,11 @@ class _Period:
     Attributes:
         fingerprint: That of the latest call that has run the job here, or else that of the first call.
         has_raised: Whether that run has raised an exception.
+        captured: That of the first call.
     """
 
     fingerprint: int
+    captured: int
     has_raised: bool = False
 
 
@@ -47,15 +49,19 @@ class CallMemory:
         name: The stored name of the call.
         quorum: Tells quorums apart, such as those of two tests. Each has its own records.
         period_s: The start of the call's period.
+        captured: A hash of the values that the function carries along. Unlike arguments, they may be of no importance.
     """
 
-    def __init__(self, template: Template, filled: Filled, *, name: str, quorum: Hashable, period_s: int) -> None:
+    def __init__(
+        self, template: Template, filled: Filled, *, name: str, quorum: Hashable, period_s: int, captured: int = 0
+    ) -> None:
         self._template = template
         self._filled = filled
         self._name = name
         self._scope = (os.getpid(), quorum)
         periods = _kept(_jobs, (self._scope, name), {}, JOBS_MAX)
-        self._period = _kept(periods, period_s, _Period(filled.fingerprint), PERIODS_MAX)
+        self._period = _kept(periods, period_s, _Period(filled.fingerprint, captured), PERIODS_MAX)
+        self._is_other_copy = self._period.captured != captured
         self._is_retry = self._period.has_raised
 
     def note_start(self) -> None:
@@ -85,10 +91,15 @@ class CallMemory:
     def warning(self) -> str:
         """For a call that is skipped, return a warning if it may stand for other work. Each job gets only one."""
         filled = self._filled
-        if not (filled.others or filled.is_ambiguous):
+        if not (filled.others or filled.is_ambiguous or self._is_other_copy):
             return ""
         if _kept(_warned, (self._scope, self._template.text), mark := object(), JOBS_MAX) is not mark:
             return ""
+        if self._is_other_copy:
+            return (
+                "a call is skipped, although its closure, partial or self has other values than that of an earlier "
+                "call in this period; for a run for each value, give each function a name of its own"
+            )
         why = f"does not contain {', '.join(filled.others)}" if filled.others else "also fits other values"
         return f"a call is skipped whatever its arguments, because its name {why}; {self._template.advice(filled)}"
 
