@@ -86,7 +86,7 @@ def _fields(text: str, field: str, zone_field: str, is_command: bool) -> list[st
         refuse(
             field,
             text,
-            "a cron expression with weekdays in three letters, such as mon-fri, because APScheduler counts from Monday",
+            "a cron expression with weekdays by name (mon to sun), because APScheduler counts from Monday",
         )
     weekday = re.sub(r"(?<!sun)-sun", "-7", weekday)  # APScheduler's week ends with Sunday, as in sat-sun.
     if problem := _problem(minute, hour, day, "*", weekday) or _problem("*", "*", "*", month, "*"):
