@@ -1,5 +1,6 @@
 """The ways in which a scheduler gets a job without its decorator, and similar ways that are correct."""
 
+import asyncio
 import functools
 import pickle
 import subprocess
@@ -7,14 +8,18 @@ import sys
 import textwrap
 import types
 
+import aiocron
 import celery
+import dramatiq
 import huey
 import pytest
 import schedule
+import taskiq
 from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers.base import BaseScheduler
+from dramatiq.brokers.stub import StubBroker
 
-from leaderlease import ConfigError, Elector
+from leaderlease import ConfigError, Elector, once_per
 from leaderlease.client.blocking import bare_functions
 from support.refusals import raises
 
@@ -81,8 +86,34 @@ def with_celery(job):
     return celery.Celery(set_as_current=False).task(job)
 
 
-@pytest.mark.parametrize("register", [with_schedule, with_huey, with_celery])
-def test_only_is_refused_above_other_schedulers_each_time_and_allowed_below_them(register):
+def with_dramatiq(job):
+    return dramatiq.actor(job, broker=StubBroker())
+
+
+def with_taskiq(job):
+    return taskiq.InMemoryBroker().task(job)
+
+
+def with_aiocron(job):
+    return aiocron.crontab("* * * * *", start=False, loop=asyncio.get_running_loop())(job)
+
+
+REGISTERS = [with_schedule, with_huey, with_celery, with_dramatiq, with_taskiq, with_aiocron]
+
+
+@pytest.mark.parametrize("register", REGISTERS)
+async def test_once_per_is_refused_above_other_schedulers_and_allowed_below_them(register):
+    def mail(): ...
+
+    def report(): ...
+
+    register(once_per("1h", "shop/jobs/below-a-scheduler")(report))
+    with raises(ConfigError, "shop/jobs/above-a-scheduler", "below the scheduler's decorator"):
+        once_per("1h", "shop/jobs/above-a-scheduler")(register(mail))
+
+
+@pytest.mark.parametrize("register", REGISTERS)
+async def test_only_is_refused_above_other_schedulers_each_time_and_allowed_below_them(register):
     def mail(): ...
 
     def report(): ...
@@ -117,8 +148,6 @@ class Around:
     ("members", "is_task"),
     [
         ({"__module__": "dramatiq.actor"}, True),
-        ({"__module__": "taskiq.decor"}, True),
-        ({"__module__": "aiocron"}, True),
         ({"defer": lambda self: None}, True),
         ({"delay": 5, "send": lambda self: None}, False),
     ],
