@@ -343,7 +343,7 @@ def test_each_tenant_gets_one_run_although_one_fails_and_the_list_shows_it(proje
     replicas = [project.add_replica(SCRIPT, clock_s) for _ in range(2)]
     until("the last tenant is served", lambda: "copying 19." in output(project))
     assert [replica.stop() for replica in replicas] == [0, 0]
-    assert sorted(map(int, re.findall(r"^copying (\d+)\.", output(project), re.MULTILINE))) == list(range(20))
+    assert sorted(map(int, re.findall(r"copying (\d+)\.", output(project)))) == list(range(20))
     listing = project.launch(command("leaderlease get "))
     assert listing.exit_code() == 0
     assert re.findall(r"(sync-\d+).*failed", listing.output, re.IGNORECASE) == ["sync-3"]
