@@ -72,7 +72,8 @@ def test_bad_name_is_refused_at_the_decoration(name, words):
 @pytest.mark.parametrize(
     ("value", "words"),
     [
-        *[(value, type(value).__name__) for value in (True, None, 1.0, b"a", Plain.ONE, object())],
+        *[(value, type(value).__name__) for value in (True, None, 1.0, b"a", Plain.ONE)],
+        pytest.param(object(), "object", id="object"),
         ("", "empty"),
         *[(value, "512 bytes") for value in ("a\n", "a ", "\ud800", "a" * 512)],
         pytest.param(10**5_000, "512 bytes", id="huge"),

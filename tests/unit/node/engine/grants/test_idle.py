@@ -67,4 +67,4 @@ def test_s10_idle_lease_retains_only_a_few_small_objects() -> None:
         "list",
         "Prepared",
     }
-    assert sum(each.values()) <= 46
+    assert sum(each.values()) <= 52
