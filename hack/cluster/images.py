@@ -9,7 +9,10 @@ from cluster.shell import INSTALL_TIMEOUT_S, run
 
 PAUSE: Final = "localhost/pause:1"
 BASE: Final = "localhost/python-base:bookworm"
-BASE_RECIPE: Final = ("--variant=minbase", "--include=python3,python3-venv,ca-certificates,tini", "bookworm")
+BASE_RECIPE: Final = ("--variant=minbase", "--include=ca-certificates,tini", "bookworm")
+PYTHON: Final = "3.15"
+"""The version of the Dockerfile's own base image. Debian 12 has only 3.11, so it comes from conda-forge."""
+CONDA_PLATFORMS: Final = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 TRUSTED: Final = "/etc/ssl/certs/ca-certificates.crt"
 """A build trusts the same CAs as this machine, so that it reaches the same package index."""
 BUILD: Final = (
@@ -69,9 +72,13 @@ def base(architecture: str = "") -> str:
         for downloads in ("var/cache/apt/archives", "var/lib/apt/lists"):
             shutil.rmtree(root / downloads)
             (root / downloads / "partial").mkdir(parents=True)
-        _from_folder(root, name, *options)
+        platform = [f"--platform={CONDA_PLATFORMS[architecture]}"] if architecture else []
+        programs.conda_install("Python", root / "opt/python", *platform, f"python={PYTHON}")
+        (root / "usr/local/bin/python3").symlink_to("/opt/python/bin/python3")
+        # Its OpenSSL would look for the CAs in the folder where it was installed.
+        _from_folder(root, name, f"--env=SSL_CERT_FILE={TRUSTED}", *options)
 
-    programs.cached("images/base", recipe, make)
+    programs.cached("images/base", (recipe, PYTHON), make)
     return name
 
 

@@ -91,17 +91,18 @@ def cached(name: str, recipe: object, make: Callable[[Path], object]) -> Path:
     return folder
 
 
+def conda_install(name: str, folder: Path, *arguments: str) -> None:
+    """Install packages of conda-forge in a new folder."""
+    program = next(filter(shutil.which, ("micromamba", "mamba", "conda")), None)
+    if program is None:
+        raise ClusterError(f"cannot install {name}: install micromamba, mamba or conda, and put it on PATH")
+    options = ("--quiet", "--yes", "--override-channels", "--channel", "conda-forge")
+    run(program, "create", *options, "--prefix", folder, *arguments, timeout_s=INSTALL_TIMEOUT_S)
+
+
 def from_conda(name: str, *packages: str) -> Path:
     """Return a folder of the cache with these packages of conda-forge."""
-
-    def install(folder: Path) -> None:
-        program = next(filter(shutil.which, ("micromamba", "mamba", "conda")), None)
-        if program is None:
-            raise ClusterError(f"cannot install {name}: install micromamba, mamba or conda, and put it on PATH")
-        options = ("--quiet", "--yes", "--override-channels", "--channel", "conda-forge")
-        run(program, "create", *options, "--prefix", folder, *packages, timeout_s=INSTALL_TIMEOUT_S)
-
-    return cached(name, packages, install)
+    return cached(name, packages, lambda folder: conda_install(name, folder, *packages))
 
 
 def helm(version: str) -> Path:

@@ -50,11 +50,6 @@ def logged(records: list[logging.LogRecord], level: int = logging.WARNING) -> li
     return [logging.Formatter().format(record) for record in ours]
 
 
-def is_cut_off(error: ssl.SSLError) -> bool:
-    """Return whether the connection ended without TLS's notice. Python 3.11.2 has no class for that with OpenSSL 3."""
-    return isinstance(error, ssl.SSLEOFError) or error.reason == "UNEXPECTED_EOF_WHILE_READING"
-
-
 @dataclass
 class Message:
     """A request or a response. Header names are in lowercase."""
@@ -112,12 +107,8 @@ class Wire:
         """Wait for the next input, and return whether it is the end of the connection."""
         try:
             return not self.read(1)
-        except ConnectionError:
+        except (ConnectionError, ssl.SSLEOFError):
             return True
-        except ssl.SSLError as error:
-            if is_cut_off(error):
-                return True
-            raise
 
     def is_acknowledged(self) -> bool:
         """Return whether the peer's kernel has received all output."""

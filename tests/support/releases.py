@@ -119,6 +119,4 @@ def _extract(release: Release, tree: Path) -> None:
 def extract(archive: bytes, folder: Path) -> None:
     """Unpack a tar archive of this repository, compressed or not."""
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        # Python 3.11 has filters from 3.11.4 on, and 3.12 warns without one.
-        files.extraction_filter = getattr(tarfile, "data_filter", None)
         files.extractall(folder)

@@ -66,7 +66,7 @@ def _exchange(new: _State) -> _State:
     """Install a state of asyncio, and return the one that it replaces."""
     loop: asyncio.AbstractEventLoop | None = asyncio._get_running_loop()
     old = _State(loop, None if loop is None else asyncio.current_task(loop), sys.get_asyncgen_hooks())
-    # Since Python 3.14, the current task also belongs to the native thread.
+    # The current task also belongs to the native thread.
     if old.task is not None:
         asyncio._leave_task(old.task.get_loop(), old.task)
     asyncio._set_running_loop(new.loop)

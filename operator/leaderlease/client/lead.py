@@ -65,10 +65,10 @@ class Lead(OfAsyncClient):
 class _Block:
     """The state of one active :class:`Lead` block, consisting of the lease and the task to cancel if it is lost.
 
-    Normally the task that entered the block is cancelled. If that task finishes without exiting the block, as happens
-    with ``asyncio.wait_for`` in Python 3.11, the task that called ``client.lead`` is used instead. If neither task is
-    running, the work cannot be cancelled, so the lease is reported as lost. The client still renews the lease until the
-    block exits, so that no other holder runs concurrently.
+    Normally the task that entered the block is cancelled. If that task finishes without exiting the block, as one of
+    ``asyncio.gather`` does, the task that called ``client.lead`` is used instead. If neither task is running, the work
+    cannot be cancelled, so the lease is reported as lost. The client still renews the lease until the block exits, so
+    that no other holder runs concurrently.
     """
 
     def __init__(

@@ -63,7 +63,6 @@ async def test_shared_lead_context_cancels_only_the_task_that_lost_the_lease(quo
 
 
 async def test_lease_loss_cancels_the_caller_even_if_a_helper_task_entered_the_lead_context(quorum: FakeQuorum) -> None:
-    """The test imitates ``asyncio.wait_for``, which runs its argument in a short-lived task on Python 3.11."""
     node = await quorum.node()
 
     async def enter_and_work(client: leaderlease.Client) -> None:

@@ -361,7 +361,7 @@ def test_j3_cancelled_job_is_taken_over_only_after_the_time_that_check_has_allow
 
 
 async def cancel_itself():
-    """Survive three cancellations, of which Python 3.11 leaves two counted."""
+    """Survive three cancellations, of which the last stays counted."""
 
     async def failing():
         await asyncio.sleep(0)
@@ -415,7 +415,7 @@ def test_j3_own_cancellations_of_a_job_do_not_hide_that_of_its_call(name, by):
 
 
 def test_j3_cancelled_job_has_no_result_if_the_cleanup_of_its_task_group_fails(name):
-    """Since Python 3.13, the group then repeats the cancellation."""
+    """The group then repeats the cancellation."""
 
     async def child(cancel):
         cancel()

@@ -11,7 +11,7 @@ from release.locks import locked
 INPUTS = lock.inputs()
 
 
-def versions(name: str, python: str = "3.11.0") -> dict[str, str]:
+def versions(name: str, python: str = "3.14.0") -> dict[str, str]:
     return locked(lock.FOLDER / f"{name}.txt", python)
 
 
@@ -20,7 +20,7 @@ def test_a_lock_satisfies_the_ranges_of_the_package(name: str) -> None:
     assert (lock.FOLDER / f"{name}.in").read_text() == INPUTS[name], "run make lock"
     pinned = versions(name)
     for wanted in map(Requirement, re.findall(r"(?m)^\w.*", INPUTS[name])):
-        if wanted.marker is None or wanted.marker.evaluate({"python_version": "3.11"}):
+        if wanted.marker is None or wanted.marker.evaluate({"python_version": "3.14"}):
             assert pinned[wanted.name] in wanted.specifier
 
 
@@ -32,7 +32,7 @@ def test_a_lock_has_only_exact_versions_with_hashes_and_names_no_index(name: str
         assert re.fullmatch(r"[\w.-]+==[\w.]+( ; [^-]*[^- ])?( +--hash=sha256:[0-9a-f]{64})+", entry)
 
 
-@pytest.mark.parametrize("python", ["3.11.0", "3.13.0", "3.14.0"])
+@pytest.mark.parametrize("python", ["3.14.0", "3.15.0"])
 def test_the_images_have_the_versions_that_the_tests_use(python: str) -> None:
     names = ("build", "agent", "operator", "test", "dev")
     build, agent, operator, test, dev = (versions(name, python).items() for name in names)

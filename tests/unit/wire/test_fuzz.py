@@ -137,7 +137,7 @@ def test_bit_flip_never_produces_corrupt_message(bit: int) -> None:
             id="too many messages",
         ),
         pytest.param(framed(with_extra_field(b"\x91" * 100_000)), "msgpack", id="deep nesting, cut"),
-        # As deep as a frame allows: from Python 3.14 on, the size of the stack is the only limit.
+        # As deep as a frame allows: the size of the stack is the only limit.
         pytest.param(framed(with_extra_field(b"\x91" * 1_000_000 + b"\x01")), "msgpack", id="deep nesting"),
         pytest.param(framed(with_extra_field(b"\x81\x01" * 500_000 + b"\x01")), "msgpack", id="deep maps"),
     ],

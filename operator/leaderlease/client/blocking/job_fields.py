@@ -2,7 +2,7 @@
 
 import inspect
 import re
-import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -211,11 +211,7 @@ def _plain(value: object) -> _Plain | None:
 
 def _signature(function: Callable[..., object]) -> inspect.Signature:
     try:
-        if sys.version_info >= (3, 14):
-            from annotationlib import Format
-
-            # An annotation may name a type that only a type checker imports.
-            return inspect.signature(function, annotation_format=Format.FORWARDREF)
-        return inspect.signature(function)
+        # An annotation may name a type that only a type checker imports.
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
     except (TypeError, ValueError):  # Some built-in functions have none.
         return _ANY_CALL

@@ -1,7 +1,7 @@
 """Tells whether the call of an async job was cancelled, or the job has only cancelled itself (J3).
 
-``Task.cancelling`` counts both. Before Python 3.13, a ``TaskGroup`` with a failed child cancels its own task and leaves
-that counted, as some libraries do for a timeout. Such a job has a result, and must not be repeated.
+``Task.cancelling`` counts both. For a timeout, some libraries cancel their own task and leave that counted. Such a job
+has a result, and must not be repeated.
 
 A task of its own for the job was rejected. It breaks the shields of anyio, and gives the job another database session
 than the one that its caller commits.
@@ -58,7 +58,7 @@ class JobTask:
         def counting_uncancel() -> object:
             if self._is_in_job():
                 self._disown()
-                # Since Python 3.13, a ``TaskGroup`` takes back any cancellation, and repeats it at once.
+                # A ``TaskGroup`` takes back any cancellation, and repeats it at once.
                 self._has_just_uncancelled = True
                 self._loop.call_soon(setattr, self, "_has_just_uncancelled", False)
             return uncancel()

@@ -103,7 +103,7 @@ async def load_configuration(kubeconfig: str = "", context: str = "") -> client.
             loader = await config.load_kube_config(  # type: ignore[no-untyped-call]
                 config_file=path, context=context or None, client_configuration=found, persist_config=False
             )
-        # Python 3.13 refuses CAs without key identifiers, which older clusters have.
+        # Strict verification refuses CAs without key identifiers, which older clusters have.
         found.disable_strict_ssl_verification = True
         tls_context(found)
     except (config.ConfigException, yaml.YAMLError, OSError, *_MALFORMED) as error:

@@ -32,20 +32,6 @@ print(json.dumps({"apiVersion": "client.authentication.k8s.io/v1", "kind": "Exec
 """A credential plugin that returns a new, already expired token on every call."""
 
 
-@pytest.fixture
-def strict(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Apply the strict certificate verification of Python 3.13 on any Python version."""
-    make = ssl.create_default_context
-
-    def as_of_3_13(*arguments: Any, **options: Any) -> ssl.SSLContext:
-        context = make(*arguments, **options)
-        context.verify_flags |= ssl.VERIFY_X509_STRICT
-        return context
-
-    monkeypatch.setattr(ssl, "create_default_context", as_of_3_13)
-
-
-@pytest.mark.usefixtures("strict")
 async def test_strict_x509_checks_are_disabled_but_certificate_is_still_verified(tmp_path: Path) -> None:
     """The CA certificates of old clusters lack key identifiers, which the strict checks require."""
     context = tls_context(await load_configuration(kubeconfig(tmp_path / "kubeconfig")))

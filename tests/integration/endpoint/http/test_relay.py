@@ -14,7 +14,7 @@ import pytest
 
 from leaderlease.endpoint.http import liveness, relay
 from leaderlease.endpoint.http.channel import READ_BYTES_MAX, Channel
-from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, is_cut_off, request
+from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, request
 from support.tables import first_in_ci
 from support.waiting import until
 
@@ -219,7 +219,7 @@ def test_l17_truncated_body_does_not_look_complete(served: Served, api: Scripted
     server.close()
     is_chunked = "transfer-encoding" in client.head().headers
     assert (client.chunk() if is_chunked else client.read(2)) in (b"first", b"ok")
-    with pytest.raises(ssl.SSLError, check=is_cut_off):
+    with pytest.raises(ssl.SSLEOFError):
         client.read(1)
 
 
