@@ -79,8 +79,10 @@ def with_types(package: griffe.Module, roots: dict[str, griffe.Object]) -> dict[
     for item in found:
         for annotation in annotations(item):
             for part in annotation.iterate(flat=True) if isinstance(annotation, griffe.Expr) else ():
-                if isinstance(part, griffe.ExprName) and part.canonical_path.startswith("leaderlease."):
-                    target = package[part.canonical_path.removeprefix("leaderlease.")]
+                # The path of a type parameter has brackets.
+                path = part.canonical_path if isinstance(part, griffe.ExprName) else ""
+                if path.startswith("leaderlease.") and "[" not in path:
+                    target = package[path.removeprefix("leaderlease.")]
                     target = target.final_target if target.is_alias else target
                     is_type = target.is_class or (target.is_attribute and target.docstring)
                     if is_type and target.name not in {known.name for known in found}:

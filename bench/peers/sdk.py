@@ -155,7 +155,7 @@ async def _throughput(work: Work, connected: Sequence[Client], names: Sequence[s
             while time.monotonic() < start + seconds:
                 took.append(await _cycle(client, name))
 
-        await asyncio.gather(*map(loop, connected, names))
+        await asyncio.gather(*map(loop, connected, names, strict=True))
         return {"per_second": len(took) / (time.monotonic() - start), "took_ms": [took]}
 
     await repeat(work.seconds / 5)
@@ -198,7 +198,7 @@ async def failover(work: Work, clients: Clients) -> Result:
                 await lease.release()
             await asyncio.sleep(STEADY_PAUSE_S)
 
-    return {"pauses_ms": await asyncio.gather(*map(loop, connected, names))}
+    return {"pauses_ms": await asyncio.gather(*map(loop, connected, names, strict=True))}
 
 
 def _announce_ready() -> asyncio.Event:

@@ -86,7 +86,7 @@ class Cluster:
     size: int
 
     @classmethod
-    def load(cls, folder: Path) -> "Cluster":
+    def load(cls, folder: Path) -> Cluster:
         """Return the cluster that ``save`` described."""
         try:
             return cls(folder, **json.loads((folder / "cluster.json").read_text()))

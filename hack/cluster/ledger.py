@@ -55,7 +55,7 @@ def entries(folder: Path) -> list[tuple[str, str]]:
         found = [(kind, name) for kind, name in json.loads((folder / RECORD).read_text())]
         if all(kind in KINDS and isinstance(name, str) and name for kind, name in found):
             return found
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         pass
     raise ClusterError(f"{folder / RECORD} is damaged, so nothing is removed")
 

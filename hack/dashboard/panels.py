@@ -6,7 +6,7 @@ judgement. Gray means unknown or not in use.
 
 from collections.abc import Mapping, Sequence
 from string import ascii_uppercase
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from grafana_foundation_sdk.builders import common, dashboard, prometheus, stat, statetimeline, timeseries
 from grafana_foundation_sdk.models import common as styles
@@ -23,7 +23,6 @@ NO_NODES: Final = "No data from the nodes"
 HEIGHT: Final = 7
 
 Panel = stat.Panel | statetimeline.Panel | timeseries.Panel
-AnyPanel = TypeVar("AnyPanel", stat.Panel, statetimeline.Panel, timeseries.Panel)
 
 
 class Query(NamedTuple):
@@ -114,7 +113,9 @@ def graph(
     return panel
 
 
-def _described(panel: AnyPanel, *, title: str, description: str, unit: str, empty: str) -> AnyPanel:
+def _described[AnyPanel: (stat.Panel, statetimeline.Panel, timeseries.Panel)](
+    panel: AnyPanel, *, title: str, description: str, unit: str, empty: str
+) -> AnyPanel:
     return panel.title(title).description(description).datasource(DATASOURCE).unit(unit).no_value(empty).height(HEIGHT)
 
 

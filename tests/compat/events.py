@@ -15,7 +15,7 @@ class Events:
         self._connection.request("GET", path, headers=headers or {})
         self.response = self._connection.getresponse()
 
-    def __enter__(self) -> "Events":
+    def __enter__(self) -> Events:
         return self
 
     def __exit__(self, *unused: object) -> None:

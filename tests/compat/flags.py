@@ -63,7 +63,7 @@ def _describe_parameter(parameter: click.Parameter) -> dict[str, Any]:
 def _accepts(parameter: click.Parameter, value: str) -> bool:
     try:
         parameter.type.convert(value, parameter, None)
-    except (click.ClickException, ConfigError):
+    except click.ClickException, ConfigError:
         return False
     return True
 

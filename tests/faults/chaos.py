@@ -74,7 +74,7 @@ class Planned:
     touches: frozenset[str]
     beats: int
 
-    def may_overlap(self, other: "Planned") -> bool:
+    def may_overlap(self, other: Planned) -> bool:
         """Return whether the two faults can be active at the same time."""
         ends_first = min(self, other, key=lambda fault: fault.end_s)
         return not self.touches & other.touches and not ends_first.kind.needs_calm

@@ -71,7 +71,7 @@ class Admission:
         self._authority.issue_cert("127.0.0.1").configure_cert(context)
         self._server.socket = context.wrap_socket(self._server.socket, server_side=True, do_handshake_on_connect=False)
 
-    def __enter__(self) -> "Admission":
+    def __enter__(self) -> Admission:
         threading.Thread(target=self._server.serve_forever, daemon=True).start()
         everything = {"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"], "operations": ["*"]}
         wanted = "request.userInfo.username.startsWith('operator-') || (has(request.dryRun) && request.dryRun)"

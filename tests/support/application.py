@@ -26,7 +26,7 @@ class Application:
         self._reserved.bind((host, 0))
         self.port = self._reserved.getsockname()[1]
 
-    def start(self, lock_file: Path | None = None) -> "Application":
+    def start(self, lock_file: Path | None = None) -> Application:
         """Start the application, under ``flock`` if ``lock_file`` is given, and wait until it is listening."""
         command = [sys.executable, "-S", "-c", SCRIPT, self._host, str(self.port)]
         if lock_file is not None:

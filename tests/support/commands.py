@@ -38,7 +38,7 @@ class Candidate:
         self._what = (name, identity, duration)
         self._thread = threading.Thread(target=self._work)
 
-    def __enter__(self) -> "Candidate":
+    def __enter__(self) -> Candidate:
         self._client.__enter__()
         self._thread.start()
         return self

@@ -105,7 +105,7 @@ class Round:
 class Node:
     """One member: its disk, and the acceptor and proposer of its current incarnation."""
 
-    def __init__(self, world: "World", member: str) -> None:
+    def __init__(self, world: World, member: str) -> None:
         self.world = world
         self.member = member
         self.disk = Disk()

@@ -64,7 +64,7 @@ class LeaseEndpoint(Program):
         self.port = 0
         self.pod_port = 0
 
-    def start(self) -> "LeaseEndpoint":
+    def start(self) -> LeaseEndpoint:
         """Start the endpoint, and wait until it listens."""
         command = [sys.executable, "-m", "leaderlease", "lease-endpoint", "--identity", self.identity]
         command += ["--lease", self.lease, "--serve-as", self.serve_as, "--state-dir", str(self.state)]

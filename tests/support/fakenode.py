@@ -90,7 +90,7 @@ class FakeQuorum:
         authority.cert_pem.write_to_path(folder / "ca.crt")
         return None, None, folder / "ca.crt"
 
-    async def node(self) -> "FakeNode":
+    async def node(self) -> FakeNode:
         """Start an additional fake node on a separate port."""
         node = FakeNode(self)
         node.tls = self._tls
@@ -107,12 +107,12 @@ class FakeQuorum:
         """Return the state of a lease, creating it on first use."""
         return self.leases.setdefault(name, FakeLease())
 
-    def note(self, node: "FakeNode", message: Any) -> None:
+    def note(self, node: FakeNode, message: Any) -> None:
         """Log a message and wake the tasks that wait for it."""
         self.log.append((node, message))
         self._changed.set()
 
-    async def received(self, kind: type[Any], count: int = 1, node: "FakeNode | None" = None) -> Any:
+    async def received(self, kind: type[Any], count: int = 1, node: FakeNode | None = None) -> Any:
         """Wait until ``count`` messages of type ``kind`` have arrived, and return the last one.
 
         If ``node`` is given, only the messages sent to that node count.

@@ -23,7 +23,7 @@ class FencedResource:
         self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o644)
         self._lease = lease
 
-    def write(self, lease: "leaderlease.Lease") -> bool:
+    def write(self, lease: leaderlease.Lease) -> bool:
         """Write under the lease's term if the lease is still valid, and return whether the write was accepted."""
         if lease.remaining() <= 0:
             return False

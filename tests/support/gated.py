@@ -26,7 +26,7 @@ class Replica:
         program: It is not started yet.
     """
 
-    def __init__(self, controller: "Controller", name: str, gate: str) -> None:
+    def __init__(self, controller: Controller, name: str, gate: str) -> None:
         api, namespace = controller.api, controller.namespace
         self.name, self.namespace, self.folder = name, namespace, controller.folder / name
         self._api, self._since = api, api.audit_end()
@@ -95,7 +95,7 @@ class Replica:
         until(f"{self.name} has just renewed", lambda: report()["endpoint"]["last_request_ms"] in JUST_RENEWED_MS)
         self.program.signal(signal.SIGSTOP)
 
-    def check_is_stopped_by_the_gate(self, successor: "Replica", *, refused_before: int = 0) -> None:
+    def check_is_stopped_by_the_gate(self, successor: Replica, *, refused_before: int = 0) -> None:
         """Wait until the program has tried to write beside its successor, and check that nothing was stored."""
         until(f"{self.name} is refused", lambda: self.refusals() > refused_before, poll_s=0.1)
         self.program.kill()

@@ -47,7 +47,7 @@ class MemoryDisk:
         self.peers: dict[str, Boot] = {}
         self.is_locked = False
 
-    def copy(self) -> "MemoryDisk":
+    def copy(self) -> MemoryDisk:
         """Return an unlocked copy of this disk."""
         twin = type(self)(self.member)
         twin.boot = self.boot

@@ -21,7 +21,7 @@ LATENCY_MS = 1
 class Cable:
     """One simulated connection. Messages in both directions are delayed while the node hangs."""
 
-    def __init__(self, client: "Mover", contact: Contact, node: str) -> None:
+    def __init__(self, client: Mover, contact: Contact, node: str) -> None:
         self.client, self.contact, self.node = client, contact, node
         self.session: Any = None
         self.is_open = True
@@ -128,7 +128,7 @@ class Mover:
         ] or [None]
         return answer
 
-    def hold(self, count: int = 1, duration_ms: int | None = 3_000) -> "Mover":
+    def hold(self, count: int = 1, duration_ms: int | None = 3_000) -> Mover:
         """Acquire leases, and run until just before a keepalive, which is the worst moment for a fault."""
         for number in range(count):
             holder = Holder("alice", "", f"{number + 1:032x}")

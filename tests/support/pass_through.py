@@ -13,7 +13,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import trustme
@@ -26,7 +26,6 @@ from leaderlease.endpoint.messages import ElectionStatus, Record, Write
 from support.certificates import write
 from support.waiting import PATIENCE_S, until_async
 
-T = TypeVar("T")
 LEASE = "/apis/coordination.k8s.io/v1/namespaces/team/leases/controller"
 CLAIM = b'{"metadata": {"name": "controller"}, "spec": {"holderIdentity": "one", "leaseDurationSeconds": 15}}'
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -107,7 +106,7 @@ class Wire:
         """Wait for the next input, and return whether it is the end of the connection."""
         try:
             return not self.read(1)
-        except (ConnectionError, ssl.SSLEOFError):
+        except ConnectionError, ssl.SSLEOFError:
             return True
 
     def is_acknowledged(self) -> bool:
@@ -238,10 +237,10 @@ class Served:
             self._context.options &= ~getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
             self._context.set_alpn_protocols(["h2", "http/1.1"])
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self.loop).result(PATIENCE_S)
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Call a function on the server's event loop."""
 
         async def call() -> T:

@@ -103,7 +103,7 @@ class Picture:
         ]
         return "\n".join([*head, *self._parts, "</svg>", ""])
 
-    def excerpt(self, seconds: float) -> "Picture":
+    def excerpt(self, seconds: float) -> Picture:
         """Return the window of the given length in which the most grants and faults began."""
         grants = [event.at_ms for event in self.history if event.kind is Kind.BELIEVE]
         began = sorted([*grants, *(2 * [span.begin_ms for span in self.spans])])

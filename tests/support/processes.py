@@ -22,7 +22,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import leaderlease
 from leaderlease.local.ports import free_ports
@@ -37,7 +37,6 @@ from support.releases import CURRENT
 from support.vanishing import of_threads
 from support.waiting import PATIENCE_S, until
 
-T = TypeVar("T")
 TESTS = Path(__file__).parents[1]
 PROBE_TIMEOUT_S = 1.0
 """The timeout for a request to a node that may hang."""
@@ -75,7 +74,7 @@ class Place:
     thread: ThreadPoolExecutor | None = None
     environment: dict[str, str] = field(default_factory=dict)
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Run a function in this network namespace."""
         return function() if self.thread is None else self.thread.submit(function).result()
 
@@ -136,7 +135,7 @@ class Process(Program):
         assert self.process is not None
         try:
             return int(Path(f"/proc/{self.process.pid}/schedstat").read_text().split()[1]) / 1e6
-        except (OSError, IndexError):
+        except OSError, IndexError:
             return 0.0
 
 
@@ -207,7 +206,7 @@ class Node(Process):
             answer = connection.getresponse()
             body = answer.read()
             return answer.status, json.loads(body) if path.startswith("/v1") and answer.status == 200 else body
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0, None
         finally:
             connection.close()
@@ -386,7 +385,7 @@ class Quorum:
         self.holders.append(holder)
         return holder
 
-    def ask(self, question: Callable[[leaderlease.Client], Awaitable[T]], *first: int) -> T:
+    def ask[T](self, question: Callable[[leaderlease.Client], Awaitable[T]], *first: int) -> T:
         """Call the function ``question`` with a new client, and return its result."""
 
         async def ask() -> T:

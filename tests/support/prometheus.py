@@ -10,7 +10,7 @@ import urllib.parse
 import urllib.request
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import yaml
 
@@ -21,7 +21,6 @@ from support.waiting import PATIENCE_S, until
 SCRAPE = "500ms"
 POINTS_MAX = 1000
 """The number of points per series above which a range query takes longer steps."""
-T = TypeVar("T")
 
 
 class Prometheus(Program):
@@ -101,7 +100,7 @@ class Prometheus(Program):
         found: list[str] = self.ask(f"label/{label}/values", **{"match[]": selector})
         return found
 
-    def until(self, what: str, look: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
+    def until[T](self, what: str, look: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
         """Poll ``look``, and return its first truthy result."""
 
         def seen() -> T | None:

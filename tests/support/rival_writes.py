@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -10,10 +10,8 @@ from leaderlease import Client
 from leaderlease.paxos.messages import Accept, CopyPage, Peek, Prepare
 from support.served import ServedCluster
 
-T = TypeVar("T")
 
-
-async def read_twice_after_rival_writes(
+async def read_twice_after_rival_writes[T](
     cluster: ServedCluster,
     client: Client,
     *,

@@ -12,7 +12,7 @@ import math
 import random
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -31,7 +31,6 @@ from support.memory import MemoryDisk, MemoryStorage
 from support.nodes import CLUSTER, Cluster, Node, Ports, Timer
 from support.virtual_time import FIRST_PORT, VirtualTime
 
-T = TypeVar("T")
 HOST = "127.0.0.1"
 BALANCER = f"{HOST}:{FIRST_PORT}"
 """An address that passes connections to the nodes in turn, starting with node 1."""
@@ -45,7 +44,7 @@ def endpoint(member: str) -> str:
 class Process(Ports):
     """The environment of one run of a node. While it is frozen, everything that it would do waits."""
 
-    def __init__(self, cluster: "ServedCluster", disk: MemoryDisk) -> None:
+    def __init__(self, cluster: ServedCluster, disk: MemoryDisk) -> None:
         super().__init__(cluster, disk.member)
         self._served = cluster
         self.is_frozen = self.is_stalled = False
@@ -104,7 +103,7 @@ class Link:
 class Wire(asyncio.Protocol):
     """A client's connection: the protocol of the node's socket, and the transport of the node's ``Connection``."""
 
-    def __init__(self, cluster: "ServedCluster", member: str) -> None:
+    def __init__(self, cluster: ServedCluster, member: str) -> None:
         self.member = member
         self.client = ""
         """The name in the client's hello."""
@@ -402,7 +401,7 @@ class ServedCluster(Cluster):
             self.at(self.delay_ms, arrive)
 
 
-def simulate(
+def simulate[T](
     scenario: Callable[[Any], Awaitable[T]], make: Callable[[VirtualTime], ServedCluster] = ServedCluster
 ) -> T:
     """Run a scenario with the new nodes from ``make`` in an event loop of its own, and return its result."""

@@ -60,7 +60,7 @@ class Sidecar(Program):
         self.port = 0
         self.pod_port = 0
 
-    def start(self) -> "Sidecar":
+    def start(self) -> Sidecar:
         """Start the sidecar and wait until its API is listening."""
         command = [sys.executable, "-m", "leaderlease", "sidecar", "--identity", self.identity]
         command += ["--listen", "127.0.0.1:0", "--state-dir", str(self.state), "--file", str(self.file), *self.options]

@@ -33,7 +33,7 @@ class Tenant(World):
     term = 0
 
     @contextmanager
-    def running(self, endpoints: list[str], **options: Any) -> Iterator["Tenant"]:
+    def running(self, endpoints: list[str], **options: Any) -> Iterator[Tenant]:
         """Create the pods and connect a client for each. Delete the LeaderLease and the pods on exit."""
         with ExitStack() as stack:
             self.clients = {

@@ -3,18 +3,16 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from leaderlease import Client
 from leaderlease.wire.session import LeaseInfo
 
-T = TypeVar("T")
 PATIENCE_S = 60.0
 """The timeout for steps that take a second or two on an idle machine. It is not a performance limit."""
 POLL_S = 0.02
 
 
-def until(what: str, look: Callable[[], T], timeout_s: float = PATIENCE_S, poll_s: float = POLL_S) -> T:
+def until[T](what: str, look: Callable[[], T], timeout_s: float = PATIENCE_S, poll_s: float = POLL_S) -> T:
     """Poll ``look``, and return its first truthy result.
 
     Raises:
@@ -27,7 +25,7 @@ def until(what: str, look: Callable[[], T], timeout_s: float = PATIENCE_S, poll_
     return found
 
 
-async def until_async(look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T:
+async def until_async[T](look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T:
     """Like ``until``, but without blocking the event loop. The traceback shows which condition timed out."""
     deadline = time.monotonic() + timeout_s
     while not (found := look()):
@@ -36,7 +34,7 @@ async def until_async(look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T
     return found
 
 
-async def until_answer(
+async def until_answer[T](
     ask: Callable[[], Awaitable[T]], is_wanted: Callable[[T], bool], timeout_s: float = PATIENCE_S
 ) -> T:
     """Repeat a request until ``is_wanted`` accepts the reply, and return that reply.

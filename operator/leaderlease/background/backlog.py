@@ -22,7 +22,7 @@ EXIT_TIMEOUT_S: Final = 2.0
 NOTICE: Final = "%d lines were dropped, because their reader did not keep up"
 DROPPED_HELP: Final = "Log lines that were dropped, because the log was not read or could not be written."
 
-_all: list["Backlog"] = []
+_all: list[Backlog] = []
 
 
 class Backlog:

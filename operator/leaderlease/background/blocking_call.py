@@ -8,7 +8,7 @@ import asyncio
 import contextvars
 import time
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from leaderlease.background.threads import call_in_thread
 
@@ -17,10 +17,8 @@ STUCK_S: Final = 10.0
 THREADS_MAX: Final = 8
 """Maximum number of unfinished calls of one function."""
 
-Result = TypeVar("Result")
 
-
-class BlockingCall(Generic[Result]):
+class BlockingCall[Result]:
     """Runs a blocking function in daemon threads, and tracks the calls that have not returned.
 
     Args:
@@ -38,7 +36,7 @@ class BlockingCall(Generic[Result]):
         """Whether the most recent call to the blocking function is still running."""
         return bool(self._calls) and not self._calls[-1].done()
 
-    def start(self) -> "asyncio.Future[Result | Exception]":
+    def start(self) -> asyncio.Future[Result | Exception]:
         """Return the future for the call in progress, starting a new call if needed. Do not cancel the future."""
         loop = asyncio.get_running_loop()
         self._calls = [call for call in self._calls if call.get_loop() is loop]

@@ -20,7 +20,7 @@ class _State:
     """What asyncio keeps for each native thread."""
 
     loop: asyncio.AbstractEventLoop | None = None
-    task: "asyncio.Task[Any] | None" = None
+    task: asyncio.Task[Any] | None = None
     generator_hooks: tuple[Any, Any] = (None, None)
 
 

@@ -27,7 +27,7 @@ from leaderlease.background.thread_ends import ThreadEnds
 if TYPE_CHECKING:
     from gevent.hub import Hub
 
-_homes: Final["WeakKeyDictionary[Hub, Hub]"] = WeakKeyDictionary()
+_homes: Final[WeakKeyDictionary[Hub, Hub]] = WeakKeyDictionary()
 """For the hub of each thread of ``run_apart``, the hub of its caller."""
 
 

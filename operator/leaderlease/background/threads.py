@@ -7,14 +7,13 @@ import threading
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from leaderlease.background.greenlets import start_thread
 
-Result = TypeVar("Result")
 
-
-def call_in_thread(work: Callable[[], Result], *, name: str, on_done: Callable[[Result | Exception], object]) -> None:
+def call_in_thread[Result](
+    work: Callable[[], Result], *, name: str, on_done: Callable[[Result | Exception], object]
+) -> None:
     """Call ``work`` in a new daemon thread. The caller must limit the number of concurrent calls.
 
     Args:

@@ -20,7 +20,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from functools import partial
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from leaderlease.background.greenlets import is_apart, shared_lock, start_thread
 from leaderlease.background.threads import call_on_loop, name_thread
@@ -32,7 +32,6 @@ BRIEF_SHARE: Final = 0.05
 LINGER_S: Final = 60.0
 """How long an idle thread waits for a job before it exits."""
 
-T = TypeVar("T")
 Job = Callable[[], object]
 
 
@@ -148,7 +147,7 @@ class Worker:
                 self._wakers.pop(wake, None)
         return is_done.is_set()
 
-    async def call(self, job: Callable[[], T]) -> T:
+    async def call[T](self, job: Callable[[], T]) -> T:
         """Run a job in the worker thread, and return its result or raise its exception.
 
         If the caller is cancelled before the job starts, the job is removed from the queue.

@@ -5,7 +5,7 @@ import os
 import socket
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -19,7 +19,6 @@ from leaderlease.parsing.values import plain_line
 from leaderlease.pod.config import PodConfig, parse_listen
 
 Decorator = Callable[[Any], Any]
-Config = TypeVar("Config", bound=PodConfig)
 
 PATH = click.Path(path_type=Path)
 
@@ -80,7 +79,7 @@ def _option(setting: Setting[Any]) -> Decorator:
     return types.option(setting.flag, setting.attribute, default=setting.default, help=setting.summary, **parsing)
 
 
-def configure(
+def configure[Config: PodConfig](
     config_class: Callable[..., Config],
     *,
     identity: str,

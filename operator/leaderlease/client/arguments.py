@@ -12,7 +12,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from enum import Enum
 from functools import lru_cache, wraps
-from typing import Final, SupportsFloat, TypeVar
+from typing import Final, SupportsFloat
 
 import msgspec
 
@@ -53,12 +53,11 @@ REMEMBERED_MAX: Final = 1_024
 Seconds = float | str | timedelta
 """A time, given as a number of seconds, a ``timedelta``, or a string such as ``"750ms"``."""
 
-T = TypeVar("T")
 texts = parse_texts
 nonce = parse_nonce
 
 
-def _remembered(validate: Callable[[object], T]) -> Callable[[object], T]:
+def _remembered[T](validate: Callable[[object], T]) -> Callable[[object], T]:
     """Validate each plain value once, because most programs pass the same few with every call."""
     cached = lru_cache(maxsize=REMEMBERED_MAX, typed=True)(validate)
 

@@ -72,7 +72,7 @@ class _Block:
     """
 
     def __init__(
-        self, lease: Lease, worker: "asyncio.Task[Any]", cancelling: int, caller: "asyncio.Task[Any] | None"
+        self, lease: Lease, worker: asyncio.Task[Any], cancelling: int, caller: asyncio.Task[Any] | None
     ) -> None:
         self.worker = worker
         self._lease = lease
@@ -119,7 +119,7 @@ class _Block:
             self._is_cancelled = True
             self.worker.cancel()
 
-    def _worker_ended(self, ended: "asyncio.Task[Any]") -> None:
+    def _worker_ended(self, ended: asyncio.Task[Any]) -> None:
         lease = self._lease
         caller = self._caller
         if caller is None or caller.done():
@@ -135,7 +135,7 @@ class _Block:
             self._stop()
 
 
-def _this_task() -> "asyncio.Task[Any] | None":
+def _this_task() -> asyncio.Task[Any] | None:
     try:
         return asyncio.current_task()
     except RuntimeError:

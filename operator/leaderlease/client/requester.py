@@ -4,7 +4,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.repeats import Repeat, is_write
@@ -28,14 +28,11 @@ PAGES_MAX: Final = 10_000
 
 logger = logging.getLogger("leaderlease.session")
 
-Answer = TypeVar("Answer")
-Page = TypeVar("Page", wire.Leases, wire.DeclaredSpecs, wire.Jobs)
-
 
 class HasRequester(Protocol):
     """A ``Client``, whose module imports this one."""
 
-    _requester: "Requester"
+    _requester: Requester
 
 
 class Requester:
@@ -68,7 +65,7 @@ class Requester:
         self._was_stale = False
 
     @staticmethod
-    def of(client: HasRequester) -> "Requester":
+    def of(client: HasRequester) -> Requester:
         """Return the session of a client."""
         return client._requester  # noqa: SLF001
 
@@ -95,14 +92,14 @@ class Requester:
         self.check_open()
         return self.core.exchange.ask(message, self.session.clock(), repeat)
 
-    async def send_request(
+    async def send_request[Answer](
         self, message: Any, kind: type[Answer], *, timeout: float | None = None, repeat: Repeat | None = None
     ) -> Answer:
         """Send a request, and return its answer."""
         request = self.ask(message, repeat)
         return await self.wait_for_answer(request, kind, self.timeout if timeout is None else timeout)
 
-    async def read_pages(
+    async def read_pages[Page: (wire.Leases, wire.DeclaredSpecs, wire.Jobs)](
         self, request_for: Callable[[str], Any], kind: type[Page], pages_max: int = PAGES_MAX
     ) -> list[Page]:
         """Return the pages of a list. ``request_for`` gets the name after which a page begins."""
@@ -148,7 +145,7 @@ class Requester:
         why = self.session.why_waiting()
         return OutcomeUnknown(f"{text}; {why}" if why else text)
 
-    async def wait_for_answer(self, request: Request, kind: type[Answer], timeout: float) -> Answer:
+    async def wait_for_answer[Answer](self, request: Request, kind: type[Answer], timeout: float) -> Answer:
         """Return the answer to a request. An error says whether the request may have taken effect."""
         try:
             answer = await self.wait_for(request, timeout)

@@ -160,7 +160,7 @@ def difference(observed: Any, wanted: Any, path: str = "") -> str | None:
             return path
         if path in SHARED_LISTS:
             return None if all(any(covers(one, entry) for one in found) for entry in wanted) else path
-        return None if len(found) == len(wanted) and all(map(covers, found, wanted)) else path
+        return None if len(found) == len(wanted) and all(map(covers, found, wanted, strict=True)) else path
     return None if observed == wanted else path
 
 

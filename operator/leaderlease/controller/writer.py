@@ -67,7 +67,7 @@ class _Running(msgspec.Struct):
         is_slow: Whether the caller has stopped waiting, leaving the write to finish in the background.
     """
 
-    task: "asyncio.Task[None]"
+    task: asyncio.Task[None]
     began_s: float
     is_slow: bool = False
 
@@ -100,7 +100,7 @@ class Writer:
     # --- writing ---------------------------------------------------------------------------------------------
 
     @contextlib.contextmanager
-    def reconciling(self, key: QueueKey) -> Iterator["Writes"]:
+    def reconciling(self, key: QueueKey) -> Iterator[Writes]:
         """Run one pass over an object. Unless it raises, forget the failed writes that it has not asked for again."""
         writes = Writes(self, key)
         yield writes

@@ -5,13 +5,11 @@ Each is declared here once. ``cli/pod_options.py`` makes its flag and its enviro
 refuses a value with which the sidecar would not start.
 """
 
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from leaderlease.bounds import PRIORITY_MAX
 from leaderlease.parsing.times import parse_seconds
 from leaderlease.parsing.values import LOG_LEVELS, refuse
-
-T = TypeVar("T")
 
 
 class Seconds(NamedTuple):
@@ -34,7 +32,7 @@ class Choices(NamedTuple):
     words: tuple[str, ...]
 
 
-class Setting(NamedTuple, Generic[T]):
+class Setting[T](NamedTuple):
     """One setting of the sidecar.
 
     Attributes:

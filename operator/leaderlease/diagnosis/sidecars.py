@@ -47,7 +47,7 @@ def parse_report(body: bytes, *, is_shards: bool = False) -> SidecarReport | Non
     """
     try:
         report = msgspec.json.decode(body[:REPORT_BYTES_MAX], type=SidecarReport)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if is_shards and report.cause is not None:
         report = replace(report, state="waiting")
@@ -120,7 +120,7 @@ def _parse_line(line: str) -> LogRecord:
             return msgspec.json.decode(line, type=LogRecord)
         codes = dict(pair.split("=") for pair in (found["codes"] or "").split())
         return msgspec.convert(codes | found.groupdict(), LogRecord, strict=False)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return LogRecord()
 
 

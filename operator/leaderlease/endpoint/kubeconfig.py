@@ -50,7 +50,7 @@ def _check_replaceable(path: Path) -> None:
         before = path.read_bytes() if path.is_file() else None
         if before is not None and (not before or msgspec.json.decode(before, type=_Written).context == NAME):
             return
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     raise ConfigError(
         f"--write-kubeconfig {path}: the path exists, and is not a kubeconfig that this command has written; remove "

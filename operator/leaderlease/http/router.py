@@ -1,14 +1,12 @@
 """Routes HTTP requests to handlers by method and path."""
 
 from collections.abc import Callable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request
 
 GET: Final = ("GET", "HEAD")
 POST: Final = ("POST",)
-
-Result = TypeVar("Result")
 
 
 def split_path(path: str) -> list[str]:
@@ -16,7 +14,7 @@ def split_path(path: str) -> list[str]:
     return path.split("/")
 
 
-class Route(Generic[Result]):
+class Route[Result]:
     """Maps a set of HTTP methods and a path pattern to a handler.
 
     Args:
@@ -44,7 +42,7 @@ class Route(Generic[Result]):
         return arguments
 
 
-class Router(Generic[Result]):
+class Router[Result]:
     """Dispatches each request to the matching route.
 
     Args:

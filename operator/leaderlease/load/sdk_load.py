@@ -79,7 +79,7 @@ async def handover(endpoints: Sequence[str], prefix: str, count: int) -> dict[st
     return load_raw.summary(latencies)
 
 
-async def _await_with_time(task: "asyncio.Task[Lease]") -> tuple[Lease, float]:
+async def _await_with_time(task: asyncio.Task[Lease]) -> tuple[Lease, float]:
     lease = await task
     return lease, time.perf_counter()
 

@@ -65,12 +65,12 @@ class Node:
     first: int = 0
     is_flow: bool = False
     is_merge_key: bool = False
-    parts: list["Node"] = field(default_factory=list)
-    target: "Node | None" = None
+    parts: list[Node] = field(default_factory=list)
+    target: Node | None = None
     size: int = 1
     depth: int = 0
 
-    def entry(self, key: Any) -> "tuple[Node, Node] | None":
+    def entry(self, key: Any) -> tuple[Node, Node] | None:
         """Return the last key and value nodes for ``key``, or None if it is missing or comes from a ``<<`` merge."""
         for place in range(len(self.parts) - 2, -1, -2):
             name, value = self.parts[place : place + 2]
@@ -116,7 +116,7 @@ def read_tree(text: str, *, has_parts: bool = True, allows_empty: bool = True) -
             errors.append(error)
             if not isinstance(error, yaml.scanner.ScannerError) and len(text) > SECOND_TRY_CHARS_MAX:
                 break
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             # The parser in Python does not check the range of an escape, which libyaml has already refused.
             if not errors:
                 raise

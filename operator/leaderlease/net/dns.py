@@ -86,7 +86,7 @@ def refresh_in_s(failures: int, chance: float) -> float:
 @dataclass
 class _Name:
     known: Known = field(default_factory=Known)
-    lookup: "asyncio.Future[Answer] | None" = None
+    lookup: asyncio.Future[Answer] | None = None
     """The lookup in progress. It is never cancelled."""
     asked_s: float = 0.0
     refresh: asyncio.TimerHandle | None = None
@@ -162,7 +162,7 @@ class Names:
             return name.known.found
         raise error if lookup.done() and not isinstance(error := lookup.result(), list) else _timeout_error()
 
-    async def _reuse_recent_answer(self, place: Place, lookup: "asyncio.Future[Answer]") -> Addresses:
+    async def _reuse_recent_answer(self, place: Place, lookup: asyncio.Future[Answer]) -> Addresses:
         """Return the addresses that any cache in this process has found recently, if ``lookup`` is slow.
 
         Return none if they are older than ``REFRESH_S``, or if ``lookup`` ends within ``PATIENCE_S``: the caller then
@@ -174,7 +174,7 @@ class Names:
         await asyncio.wait({lookup}, timeout=PATIENCE_S)
         return [] if lookup.done() else found
 
-    def _look_up(self, place: Place) -> "asyncio.Future[Answer]":
+    def _look_up(self, place: Place) -> asyncio.Future[Answer]:
         """Return the future for the endpoint's DNS lookup, starting a lookup if none is in progress."""
         loop = asyncio.get_running_loop()
         name = self._names[place] = self._names.pop(place, _Name())
@@ -188,7 +188,7 @@ class Names:
         _start_resolver(place, partial(self._answered, place, name, lookup))
         return lookup
 
-    def _answered(self, place: Place, name: _Name, lookup: "asyncio.Future[Answer]", answer: Answer) -> None:
+    def _answered(self, place: Place, name: _Name, lookup: asyncio.Future[Answer], answer: Answer) -> None:
         loop = lookup.get_loop()
         name.known = after(name.known, answer, loop.time())
         name.lookup = None
@@ -215,7 +215,7 @@ async def resolve_any(endpoints: Iterable[Place]) -> None:
         await asyncio.gather(*lookups, return_exceptions=True)
 
 
-async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: float, until_s: float) -> socket.socket:
+async def _race(known: Addresses, lookup: asyncio.Future[Answer], *, limit_s: float, until_s: float) -> socket.socket:
     """Try the cached addresses and any newly resolved addresses concurrently, and return the first connected socket.
 
     If no connection attempt is in progress, wait for the DNS lookup only until ``until_s``.
@@ -256,7 +256,7 @@ async def _connect(found: Addresses, limit_s: float) -> socket.socket:
         return await start_connection(found, happy_eyeballs_delay=limit_s / (len(found) + 1), interleave=1)
 
 
-def _close_unused(attempt: "asyncio.Task[socket.socket]") -> None:
+def _close_unused(attempt: asyncio.Task[socket.socket]) -> None:
     if not attempt.cancelled() and attempt.exception() is None:
         attempt.result().close()
 

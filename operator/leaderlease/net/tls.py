@@ -39,7 +39,7 @@ _CLOSE_ON_EXEC: Final = 1
 _DESCRIPTORS: Final = Path("/proc/self/fd")
 
 
-def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bool) -> "RenewableContext":
+def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bool) -> RenewableContext:
     """Create a TLS context for accepting connections.
 
     Args:
@@ -67,7 +67,7 @@ def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bo
     return context
 
 
-def client_context(cert: Path | None, key: Path | None, ca: Path) -> "RenewableContext":
+def client_context(cert: Path | None, key: Path | None, ca: Path) -> RenewableContext:
     """Create a TLS context for outgoing connections.
 
     The context verifies host names, so use it through ``tls_dial.dial_options``.
@@ -95,7 +95,7 @@ def client_context(cert: Path | None, key: Path | None, ca: Path) -> "RenewableC
     return context
 
 
-def renew(contexts: "Iterable[RenewableContext]", pems: Pems) -> None:
+def renew(contexts: Iterable[RenewableContext], pems: Pems) -> None:
     """Switch the TLS contexts to the certificates in ``pems``. Existing connections are unaffected.
 
     Raises:
@@ -178,7 +178,7 @@ def stamp(files: Iterable[Path | None]) -> Stamp:
     return tuple(stamps)
 
 
-def load_pair(context: "ssl.SSLContext", pems: Pems) -> None:
+def load_pair(context: ssl.SSLContext, pems: Pems) -> None:
     """Load the certificate and private key from ``pems`` into a TLS context.
 
     Raises:
@@ -202,7 +202,7 @@ def load_pair(context: "ssl.SSLContext", pems: Pems) -> None:
         raise ConfigError(f"could not load {CERT_FLAG} {cert}: {_reason(error)}") from error
 
 
-def _load(context: "ssl.SSLContext", pems: Pems) -> None:
+def _load(context: ssl.SSLContext, pems: Pems) -> None:
     import ssl
 
     from leaderlease.net.tls_context import set_setting
@@ -271,7 +271,7 @@ def _is_certificate(content: bytes) -> bool:
 
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_verify_locations(cadata=content.decode("ascii", "ignore"))
-    except (ssl.SSLError, OSError):
+    except ssl.SSLError, OSError:
         return False
     return True
 

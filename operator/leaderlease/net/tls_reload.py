@@ -53,7 +53,7 @@ class Reloader:
     def __init__(
         self,
         files: Files,
-        contexts: "Sequence[RenewableContext]",
+        contexts: Sequence[RenewableContext],
         explain: Callable[[ConfigError], object] = str,
         names: Iterable[str] = (),
     ) -> None:

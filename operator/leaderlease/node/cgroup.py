@@ -53,7 +53,7 @@ def find_cgroups(process: Path = Path("/proc/self")) -> list[Cgroup]:
     """Return the memory control group of a process, and those above it that are mounted. Empty if there is none."""
     try:
         return list(_cgroups((process / "cgroup").read_text(), (process / "mountinfo").read_text(errors="replace")))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 

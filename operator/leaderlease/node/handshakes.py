@@ -107,7 +107,7 @@ class Handshakes:
         for _ in range(ACCEPTS_PER_TURN):
             try:
                 client, _ = listener.accept()
-            except (BlockingIOError, ConnectionError):
+            except BlockingIOError, ConnectionError:
                 return
             except OSError:
                 self._loop.remove_reader(listener.fileno())

@@ -94,7 +94,7 @@ class TurnBudget:
         """Deduct the cost of deferred work, measured in messages, from this event loop iteration's budget."""
         self._messages += messages
 
-    def serve(self, inbox: "Inbox") -> None:
+    def serve(self, inbox: Inbox) -> None:
         """Handle as many of an inbox's messages as the budget allows, and defer the rest to later loop iterations."""
         if not inbox.has_turn:
             inbox.has_turn = True

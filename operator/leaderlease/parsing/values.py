@@ -168,7 +168,7 @@ def json_list(text: str) -> list[str] | None:
         return None
     try:
         items = json.loads(text.strip())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return items if all(isinstance(item, str) for item in items) else None
 

@@ -37,7 +37,7 @@ class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False)
         """The epoch in which this ballot is valid."""
         return epoch_of(self.counter)
 
-    def with_counter(self, counter: int) -> "Ballot":
+    def with_counter(self, counter: int) -> Ballot:
         """Return the ballot of the same proposer with another counter."""
         return Ballot(counter, self.member, self.incarnation)
 

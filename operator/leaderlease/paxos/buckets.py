@@ -72,7 +72,7 @@ class Sums:
         self.total += amount
         self._sums[bucket_of(key)] += amount
 
-    def __add__(self, other: "Sums") -> "Sums":
+    def __add__(self, other: Sums) -> Sums:
         both = Sums()
         both.total = self.total + other.total
         both._sums.update(self._sums)

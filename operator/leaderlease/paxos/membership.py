@@ -71,7 +71,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         """Return the member with the given name or UUID, or None if there is no such member."""
         return next((member for member in self.members if name in (member.name, member.uuid)), None)
 
-    def next(self, members: Iterable[Member], floor: int = 0) -> "Configuration":
+    def next(self, members: Iterable[Member], floor: int = 0) -> Configuration:
         """Return the configuration for the next epoch, with the given members.
 
         Raises:

@@ -126,7 +126,7 @@ class Plan(NamedTuple):
     is_from_open: bool = False
     is_disputed: bool = False
 
-    def at(self, now_ms: int) -> "Plan":
+    def at(self, now_ms: int) -> Plan:
         """Return the plan with its expiry times adjusted for a member that enters the new epoch at ``now_ms``."""
         if not self.is_from_open:
             return self

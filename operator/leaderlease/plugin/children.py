@@ -59,7 +59,7 @@ async def child(*command: str) -> AsyncIterator[asyncio.subprocess.Process]:
 
 
 @functools.cache
-def _reaper() -> "subprocess.Popen[bytes]":
+def _reaper() -> subprocess.Popen[bytes]:
     reaper = subprocess.Popen(
         [sys.executable, "-I", "-S", "-c", _REAPER],
         bufsize=0,
@@ -72,7 +72,7 @@ def _reaper() -> "subprocess.Popen[bytes]":
     return reaper
 
 
-def _tell(reaper: "subprocess.Popen[bytes]", pid: int) -> None:
+def _tell(reaper: subprocess.Popen[bytes], pid: int) -> None:
     assert reaper.stdin is not None
     # If somebody has killed the reaper, this process still ends its children itself.
     with contextlib.suppress(OSError):

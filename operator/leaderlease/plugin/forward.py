@@ -115,7 +115,7 @@ class Forward:
             self._tunnel = None
             tunnel.ended.set()
 
-    async def _follow_output(self, process: asyncio.subprocess.Process, tunnel: "_Tunnel") -> None:
+    async def _follow_output(self, process: asyncio.subprocess.Process, tunnel: _Tunnel) -> None:
         """Read the port from kubectl's output. Continue to read, because it prints a line for each connection."""
         assert process.stdout is not None
         async for line in process.stdout:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -15,8 +15,6 @@ from leaderlease.parsing.names import LABEL_FORM, OWN_NAMESPACE, in_namespace, i
 from leaderlease.parsing.values import refuse, shown
 from leaderlease.plugin.access import TIMEOUT_S
 from leaderlease.plugin.kubectl import Kubectl
-
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 
 @dataclass(slots=True)
@@ -72,7 +70,7 @@ class Settings:
         return await self.chosen_namespace()
 
 
-def shared_options(command: Command) -> Command:
+def shared_options[Command: Callable[..., Any]](command: Command) -> Command:
     """Add the shared options to a command or group. Their values are collected in the ``Settings`` of the context."""
     label = types.Parsed("name", _label)
     for option in (
@@ -105,7 +103,7 @@ def shared_options(command: Command) -> Command:
     return command
 
 
-def _option(*names: str, **attributes: Any) -> Callable[[Command], Command]:
+def _option[Command: Callable[..., Any]](*names: str, **attributes: Any) -> Callable[[Command], Command]:
     return click.option(*names, expose_value=False, callback=_remember, **attributes)
 
 

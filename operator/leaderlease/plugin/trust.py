@@ -65,7 +65,7 @@ async def _api_audiences(kubectl: Kubectl, namespace: str, account: str) -> list
     token = await kubectl.run("create", "token", f"--namespace={namespace}", f"--duration={TOKEN_DURATION}", account)
     try:
         return msgspec.json.decode(base64.urlsafe_b64decode(token.split(b".")[1] + b"=="), type=_Claims).aud
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         raise KubectlError("`kubectl create token` did not print a token; check which kubectl is in PATH") from None
 
 

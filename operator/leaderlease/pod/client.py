@@ -22,7 +22,7 @@ class Trouble(NamedTuple):
     cause: str = ""
     reason: str = ""
 
-    def log_change(self, before: "Trouble", lease: str, log: logging.Logger) -> None:
+    def log_change(self, before: Trouble, lease: str, log: logging.Logger) -> None:
         """Log this outcome if its cause differs from the previous one."""
         if self.cause != before.cause:
             text = f"no majority confirms the leader: {self.reason}" if self.cause else "a majority answers again"

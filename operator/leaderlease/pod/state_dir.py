@@ -176,7 +176,7 @@ class StateDir:
         path = self._path / SINCE
         try:
             return float(path.read_text()[:32])
-        except (OSError, ValueError):
+        except OSError, ValueError:
             with contextlib.suppress(OSError):
                 write_atomically(path, b"%.3f" % now_s, 0o600)
             return now_s

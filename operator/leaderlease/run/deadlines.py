@@ -16,11 +16,11 @@ class Deadlines(NamedTuple):
     hard_ms: float
     is_stopping: bool = False
 
-    def renewed(self, soft_ms: float, hard_ms: float) -> "Deadlines":
+    def renewed(self, soft_ms: float, hard_ms: float) -> Deadlines:
         """Return the deadlines after a lease renewal. They are extended even if CMD has already received SIGTERM."""
         return Deadlines(soft_ms, hard_ms, self.is_stopping)
 
-    def stopping(self, hard_ms: float) -> "Deadlines":
+    def stopping(self, hard_ms: float) -> Deadlines:
         """Return the deadlines that apply once SIGTERM has been sent. ``hard_ms`` can only make SIGKILL earlier."""
         return self._replace(hard_ms=min(self.hard_ms, hard_ms), is_stopping=True)
 

@@ -36,6 +36,6 @@ def competes_for(name: str) -> bool:
         return False
     try:
         found = msgspec.json.decode(Path(os.environ[VARIABLE_FILE]).read_bytes(), type=_File)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return False
     return any(one.lease == name for one in found.leases.values())

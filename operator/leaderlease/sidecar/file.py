@@ -229,6 +229,6 @@ def _read_claims(path: Path) -> Claims:
             return {}
         with path.open("rb") as file:
             content = msgspec.json.decode(file.read(FILE_BYTES_MAX), type=_Content)
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return {}
     return {claim.lease: claim for claim in content.leases.values() if claim.is_leader}

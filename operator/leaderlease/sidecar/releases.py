@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Coroutine, Iterable
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from leaderlease.backoff import grown
 from leaderlease.client.lease import Lease
@@ -26,7 +26,6 @@ CONFIRM_TIMEOUT_S: Final = 2.0
 """How long a majority may take to confirm that a released term has ended."""
 DISK_HANGS: Final = "the disk of --state-dir or --file is not responding"
 
-T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 
@@ -100,7 +99,7 @@ class PendingReleases:
             return str(error)
         return "a majority still guards it" if is_current else ""
 
-    def _start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def _start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -184,7 +183,7 @@ class PendingReleases:
         try:
             async with asyncio.timeout(SUCCESSOR_TIMEOUT_S):
                 info = await self._client.get(self._view.name)
-        except (TimeoutError, LeaderLeaseError):
+        except TimeoutError, LeaderLeaseError:
             return ""
         if info is None or info.preference != "None":
             # The nodes know all candidates and the preference of the lease.

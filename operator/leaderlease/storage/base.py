@@ -52,12 +52,12 @@ class Boot(msgspec.Struct, frozen=True, array_like=True):
     boot_nonce: str
     earlier: tuple[str, ...] = ()
 
-    def next(self, boot_nonce: str) -> "Boot":
+    def next(self, boot_nonce: str) -> Boot:
         """Return the ``Boot`` record for the member's next startup."""
         earlier = (self.boot_nonce, *self.earlier)[:BOOT_HISTORY_MAX] if self.incarnation else ()
         return Boot(self.incarnation + 1, boot_nonce, earlier)
 
-    def conflicts_with(self, other: "Boot") -> bool:
+    def conflicts_with(self, other: Boot) -> bool:
         """Return whether two startup records show that the member's disk was restored or cloned.
 
         The records conflict if they have different nonces for the older record's incarnation. No conflict is detected

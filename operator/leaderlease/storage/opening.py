@@ -60,7 +60,7 @@ def read_marker(directory: Path) -> OpenMarker | None:
         return msgspec.json.decode((directory / NAME).read_bytes(), type=OpenMarker)
     except FileNotFoundError:
         return None
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         return UNKNOWN
 
 

@@ -169,7 +169,7 @@ class Ledger:
         if {*map(type, keys)} != {str} or {*map(type, bodies)} != {bytes}:
             return None
         names = [f"{RECORD}\0{key}".encode() for key in keys]
-        if tuple(map(crc32c, map(add, names, bodies))) != crcs:
+        if tuple(map(crc32c, map(add, names, bodies, strict=True))) != crcs:
             return None
         try:
             records = list(map(_decode_record, bodies))
@@ -180,7 +180,7 @@ class Ledger:
 
     def _add(self, names: Sequence[bytes], crcs: Sequence[int]) -> None:
         self._crcs.add(names, crcs)
-        self._total += sum(map(mul, crcs, crcs))
+        self._total += sum(map(mul, crcs, crcs, strict=True))
 
 
 def _name(kind: str, key: str) -> bytes:
@@ -305,7 +305,7 @@ class Contents:
             return
         try:
             body = _decoders[kind].decode(data)
-        except (KeyError, msgspec.MsgspecError):
+        except KeyError, msgspec.MsgspecError:
             self.problems.append(f"{kind} {key!r}: unknown, or not in this format")
             return
         self._place(key, body)

@@ -12,7 +12,7 @@
 import struct
 from collections.abc import Sequence
 from types import UnionType
-from typing import Annotated, Any, Final, Generic, TypeVar, get_args
+from typing import Annotated, Any, Final, get_args
 
 import google_crc32c
 import msgspec
@@ -41,11 +41,8 @@ _crc32c = google_crc32c.value
 _encode = msgspec.msgpack.Encoder().encode
 _TLS_RECORDS = range(0x14, 0x19)
 
-Sends = TypeVar("Sends")
-Receives = TypeVar("Receives")
 
-
-class Codec(Generic[Sends, Receives]):
+class Codec[Sends, Receives]:
     """Encodes and decodes the messages for one end of a connection.
 
     Args:
@@ -91,7 +88,7 @@ class Codec(Generic[Sends, Receives]):
             self._split(messages[start : start + MESSAGES_PER_FRAME_MAX], frames)
         return b"".join(frames)
 
-    def decoder(self) -> "Decoder[Receives]":
+    def decoder(self) -> Decoder[Receives]:
         """Create a decoder for the incoming data on one connection."""
         return Decoder(self._decode)
 
@@ -120,7 +117,7 @@ class Codec(Generic[Sends, Receives]):
             self._split(messages[middle:], frames)
 
 
-class Decoder(Generic[Receives]):
+class Decoder[Receives]:
     """Incrementally decodes the bytes received on one connection into messages.
 
     At most one incomplete frame is buffered. The decoder cannot recover from an error, because the next frame boundary

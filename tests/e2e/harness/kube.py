@@ -14,7 +14,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import yaml
 
@@ -60,7 +60,6 @@ DURATION_S = 15.0
 """The lease duration of the scenarios. It is long enough that a busy machine costs no lease."""
 RENEWAL_MS = 1_000.0
 """A deadline that has moved by this much shows a renewal. A slow response alone moves it less."""
-T = TypeVar("T")
 
 
 def missing() -> str:
@@ -111,7 +110,7 @@ def apply(*bodies: Mapping[str, Any]) -> None:
     kubectl("apply", "--server-side", "-f", "-", stdin=yaml.safe_dump_all([dict(body) for body in bodies]))
 
 
-def until(what: str, look: Callable[[], T], timeout_s: float = READY_TIMEOUT_S, poll_s: float = POLL_S) -> T:
+def until[T](what: str, look: Callable[[], T], timeout_s: float = READY_TIMEOUT_S, poll_s: float = POLL_S) -> T:
     """Poll ``look`` at a rate that suits an API server, and return its first truthy result."""
     return waiting.until(what, look, timeout_s, poll_s)
 

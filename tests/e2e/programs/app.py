@@ -71,7 +71,7 @@ class Asker:
             if answer.getheader("Connection", "").lower() == "close":
                 self._close()
             return answer.status, json.loads(body)
-        except (OSError, http.client.HTTPException, ValueError):
+        except OSError, http.client.HTTPException, ValueError:
             self._close()
             return 0, {}
 

@@ -24,7 +24,7 @@ def ask(journal: int) -> None:
         connection.request("GET", "/")
         answer = connection.getresponse()
         who = answer.read().decode() if answer.status == 200 else ""
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         who = ""
     finally:
         connection.close()

@@ -43,7 +43,7 @@ def term(need_s: float = 0.0) -> int:
     """Return the current term if this pod's lease is valid for another ``need_s`` seconds, or 0 otherwise."""
     try:
         state = json.loads(Path(os.environ["LEADERLEASE_FILE"]).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
     return (
         state["term"] if state["is_leader"] and boottime_ms() + need_s * 1000 < state["valid_until_boottime_ms"] else 0

@@ -18,11 +18,11 @@ def pipe() -> Iterator[Pipe]:
 
 
 @pytest.fixture
-def python() -> Iterator[Callable[..., "subprocess.Popen[str]"]]:
+def python() -> Iterator[Callable[..., subprocess.Popen[str]]]:
     """A function that starts Python with the given arguments. Its stdin and stdout are pipes by default."""
     started: list[subprocess.Popen[str]] = []
 
-    def start(*words: object, **streams: Any) -> "subprocess.Popen[str]":
+    def start(*words: object, **streams: Any) -> subprocess.Popen[str]:
         streams = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, **streams}
         started.append(subprocess.Popen([sys.executable, *map(str, words)], text=True, **streams))
         return started[-1]

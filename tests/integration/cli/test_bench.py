@@ -14,7 +14,7 @@ from leaderlease.local.quorum import LocalQuorum
 from support.program import free_ports
 
 
-def _bench(*arguments: str) -> "subprocess.CompletedProcess[str]":
+def _bench(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "leaderlease", "bench", *arguments], capture_output=True, text=True, timeout=240
     )

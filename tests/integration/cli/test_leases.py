@@ -91,7 +91,7 @@ def test_get_fails_for_unknown_lease(ask: Cli) -> None:
     refused(ask("get", "shop/none"), 1, ("shop/none", said.NEVER_HELD))
 
 
-def _watching(endpoints: str, *arguments: str, stdout: int = subprocess.PIPE) -> "subprocess.Popen[str]":
+def _watching(endpoints: str, *arguments: str, stdout: int = subprocess.PIPE) -> subprocess.Popen[str]:
     command = [sys.executable, "-m", "leaderlease", "get", "-w", "--endpoints", endpoints, *arguments]
     return subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent())
 

@@ -36,7 +36,7 @@ with blocking.connect() as client, client.lead("windows/b", "bob", duration="60s
 
 
 @pytest.fixture
-def run(endpoints: str) -> "Windows":
+def run(endpoints: str) -> Windows:
     """A runner that simulates Windows and uses the shared quorum."""
     return Windows(endpoints)
 

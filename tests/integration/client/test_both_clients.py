@@ -55,7 +55,7 @@ class Async:
     async def elect(self, body: Body, **options: Any) -> None:
         await leaderlease.elect(self.client, NAME, "alice", on_started=body, **options)
 
-    def interrupt(self, task: "asyncio.Task[Any]") -> None:
+    def interrupt(self, task: asyncio.Task[Any]) -> None:
         task.cancel()
 
 
@@ -81,7 +81,7 @@ class Blocking(Async):
     async def elect(self, body: Body, **options: Any) -> None:
         await self.call(blocking.elect, self.client, NAME, "alice", on_started=partial(self._run, body), **options)
 
-    def interrupt(self, task: "asyncio.Task[Any]") -> None:
+    def interrupt(self, task: asyncio.Task[Any]) -> None:
         """Raise an exception in the thread of the block, as a signal handler would."""
         ctypes.pythonapi.PyThreadState_SetAsyncExc(self._thread, ctypes.py_object(asyncio.CancelledError))
 
@@ -290,7 +290,7 @@ async def test_another_client_can_release_a_lease_and_a_closed_one_has_nothing_t
     assert [lease.holder is None for lease in quorum.leases.values()] == [True, False]
 
 
-async def interrupted(sdk: Async, form: str, how: str, duration: str = "1h") -> tuple[Any, "asyncio.Task[Any]"]:
+async def interrupted(sdk: Async, form: str, how: str, duration: str = "1h") -> tuple[Any, asyncio.Task[Any]]:
     """Interrupt a block whose checks allow 1 s of work, and return when it waits for that work."""
     leases = []
 

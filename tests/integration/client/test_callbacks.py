@@ -190,7 +190,7 @@ async def test_async_work_may_be_any_function_that_returns_an_awaitable(async_cl
         calls.append("work")
 
     @types.coroutine
-    def old_style(*_: object) -> Generator[None, None, None]:
+    def old_style(*_: object) -> Generator[None]:
         yield
         calls.append("old")
 

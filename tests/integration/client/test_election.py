@@ -36,7 +36,7 @@ async def elect(request: pytest.FixtureRequest, node: FakeNode) -> AsyncIterator
         return
     async with leaderlease.connect(node.endpoint) as client:
 
-        def start(work: Callable[[Any], None], **options: Any) -> "asyncio.Task[None]":
+        def start(work: Callable[[Any], None], **options: Any) -> asyncio.Task[None]:
             async def on_started(lease: Any) -> None:
                 work(lease)
 

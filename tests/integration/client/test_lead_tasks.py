@@ -24,7 +24,7 @@ def take_away(quorum: FakeQuorum) -> None:
         node.push(wire.Lost(NAME, nonce, "gone"))
 
 
-async def work(lead: Lead, terms: "asyncio.Queue[int]") -> None:
+async def work(lead: Lead, terms: asyncio.Queue[int]) -> None:
     """Hold the lease until the task is cancelled."""
     async with lead as lease:
         terms.put_nowait(lease.term)

@@ -137,7 +137,7 @@ async def is_refused(port: int, context: ssl.SSLContext) -> bool:
     """Return whether the server rejected the connection. In TLS 1.3, the client may see only an EOF."""
     try:
         return not await received(port, context, DNS_NAME)
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return True
 
 

@@ -32,7 +32,7 @@ async def dial(authority: trustme.CA, home: Path, context: ssl.SSLContext, *, re
             said = await reader.readline()
             writer.close()
             await writer.wait_closed()
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
         return said == b"hello\n"
 

@@ -77,7 +77,7 @@ class Member(Secret):
         self.server, self.client = tls.server_context(*self.files, require_client=True), tls.client_context(*self.files)
         self.reloader = Reloader(self.files, (self.server, self.client), names=[OWN])
 
-    def shown_to(self, other: "Member", name: str = OWN) -> bytes | None:
+    def shown_to(self, other: Member, name: str = OWN) -> bytes | None:
         """Return the certificate that ``other`` receives when it connects to this member. Raise if TLS fails."""
         up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
         options = dial_options(other.client, name)

@@ -134,7 +134,7 @@ def test_peer_port_does_not_respond_without_client_certificate(secured: Secured)
             try:
                 peer.sendall(PEER.encode([wire.own_hello("client")]))
                 return peer.recv(1_000)
-            except (ssl.SSLError, ConnectionError):
+            except ssl.SSLError, ConnectionError:
                 return b""
 
     assert answer() == b""

@@ -25,7 +25,7 @@ FAR_S = 1_000_000.0
 ADDRESS = "127.0.0.1:1"
 
 
-async def _serving(data: Path) -> tuple[Node, "asyncio.Task[None]"]:
+async def _serving(data: Path) -> tuple[Node, asyncio.Task[None]]:
     """Start only the first member of a three-node cluster."""
     loop = asyncio.get_running_loop()
     storage = open_storage(data, loop.call_soon_threadsafe, lambda error: None)

@@ -26,14 +26,14 @@ POD_PORT = ("--listen-pod", ":0")
 # --- startup -----------------------------------------------------------------------------------------------------
 
 
-def startup_probe(pod_port: int, **annotations: str) -> "subprocess.Popen[str]":
+def startup_probe(pod_port: int, **annotations: str) -> subprocess.Popen[str]:
     """Start the probe of a pod with this ``pod-port``, as the kubelet does."""
     pod = inject(pods.make(pod_port=str(pod_port), **annotations), pods.INJECTION)
     command = pods.sidecar(pod)["startupProbe"]["exec"]["command"]
     return subprocess.Popen(command, env={"PATH": str(Path(sys.executable).parent)}, stderr=subprocess.PIPE, text=True)
 
 
-def outcome(probe: "subprocess.Popen[str]") -> tuple[int, int]:
+def outcome(probe: subprocess.Popen[str]) -> tuple[int, int]:
     """Return the exit code of a probe, and the number of lines that the kubelet would put into an Event."""
     _, errors = probe.communicate(timeout=PATIENCE_S)
     return probe.returncode, len(errors.splitlines())

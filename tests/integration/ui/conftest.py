@@ -36,7 +36,7 @@ def ui(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 @pytest.fixture(scope="module")
-def browser() -> "Iterator[Browser]":
+def browser() -> Iterator[Browser]:
     """Chromium. It ends with the module, because async tests cannot run beside it."""
     from support.browser import chromium
 
@@ -45,7 +45,7 @@ def browser() -> "Iterator[Browser]":
 
 
 @pytest.fixture
-def page(browser: "Browser") -> "Iterator[Page]":
+def page(browser: Browser) -> Iterator[Page]:
     """An empty tab. The test fails after an exception, a violation of the policy, or a request to another origin."""
     from support.browser import WIDE, record_problems
 

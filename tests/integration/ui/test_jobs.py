@@ -91,7 +91,7 @@ def test_jobs_are_asked_for_beside_the_declarations(quorum: LocalQuorum, monkeyp
     assert steps == ["jobs are asked for", "declarations are listed"]
 
 
-def test_failed_job_is_found_from_the_first_screen(page: "Page", ui: Ui) -> None:
+def test_failed_job_is_found_from_the_first_screen(page: Page, ui: Ui) -> None:
     from playwright.sync_api import expect
 
     from support.browser import NARROW, assert_accessible, assert_fits, row_of
@@ -115,7 +115,7 @@ def test_failed_job_is_found_from_the_first_screen(page: "Page", ui: Ui) -> None
 
 
 @pytest.mark.slow
-def test_full_set_shows_its_failed_job_first_until_that_succeeds(page: "Page", ui: Ui, quorum: LocalQuorum) -> None:
+def test_full_set_shows_its_failed_job_first_until_that_succeeds(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
     from playwright.sync_api import expect
 
     from support.browser import assert_accessible, row_of

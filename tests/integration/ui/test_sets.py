@@ -44,7 +44,7 @@ def test_set_has_one_row_with_its_counts(ui: Ui, client: blocking.Client) -> Non
 
 
 @pytest.mark.slow
-def test_page_warns_only_about_shards_without_an_owner(page: "Page", ui: Ui, client: blocking.Client) -> None:
+def test_page_warns_only_about_shards_without_an_owner(page: Page, ui: Ui, client: blocking.Client) -> None:
     from playwright.sync_api import expect
 
     from support.browser import assert_accessible, row_of

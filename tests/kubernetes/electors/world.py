@@ -62,7 +62,7 @@ class Pod:
 
     elector: Elector
 
-    def __init__(self, world: "World", folder: Path, name: str, *options: str, account: Account | None) -> None:
+    def __init__(self, world: World, folder: Path, name: str, *options: str, account: Account | None) -> None:
         folder.mkdir()
         self._world, self._folder, self._name = world, folder, name
         self.volume = folder / "mounted" if account else None

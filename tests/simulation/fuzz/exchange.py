@@ -6,13 +6,12 @@ import re
 import tempfile
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 
-T = TypeVar("T")
 CLUSTER = "6f1c1a52-6a3c-4b0f-8a0b-2f0c7d9e1a11"
 HANG_S = 45.0
 """The timeout for one exchange. It only serves to detect a server that hangs."""
@@ -89,7 +88,7 @@ class World:
         port: int = self.node.listeners.client_port
         return port
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to completion, and fail if the server hangs."""
         return self.loop.run_until_complete(asyncio.wait_for(work, HANG_S))
 
@@ -110,7 +109,7 @@ async def answer_to(port: int, pieces: list[bytes]) -> bytes:
             writer.write_eof()
         while data := await reader.read(1 << 16):
             found += data
-    except (ConnectionError, OSError):
+    except ConnectionError, OSError:
         # The server closed the connection early, so return the response received so far.
         return found
     finally:

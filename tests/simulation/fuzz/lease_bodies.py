@@ -48,7 +48,7 @@ def _json(method: str, body: bytes) -> None:
         return
     try:
         lease = msgspec.json.decode(body)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         # msgspec also refuses lone surrogates and huge floats in fields that the endpoint does not read.
         lease = json.loads(body)
     spec = msgspec.convert({"spec": lease["spec"]} if "spec" in lease else {}, _Lease).spec

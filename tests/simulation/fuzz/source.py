@@ -2,9 +2,6 @@
 
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import TypeVar
-
-T = TypeVar("T")
 
 INTERESTING = (0, 1, 2, 7, 8, 63, 64, 127, 128, 255, 256, 65_535, 65_536, 2**31 - 1, 2**31, 2**32, 2**53, 2**63 - 1, -1)
 """Boundary values."""
@@ -47,7 +44,7 @@ class Source:
         """Return True with a probability of one in ``one_in``."""
         return self.whole(0, one_in - 1) == one_in - 1
 
-    def choice(self, options: Sequence[T]) -> T:
+    def choice[T](self, options: Sequence[T]) -> T:
         """Return one of the options."""
         return options[self.whole(0, len(options) - 1)]
 

@@ -122,7 +122,7 @@ def record(plan: Plan) -> tuple[Result, list[Trace]]:
 class RecordingWorld(CoreWorld):
     """A ``World`` for protocol unit tests that also records a trace of the register ``KEY``."""
 
-    made: list["RecordingWorld"]
+    made: list[RecordingWorld]
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)

@@ -7,7 +7,7 @@ import asyncio
 import itertools
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from leaderlease import Client, LeaderLeaseError, Lease
 from leaderlease.node.peers import PING_PERIOD_S, SILENCE_MAX_S
@@ -17,7 +17,6 @@ from leaderlease.wire.session.members import Endpoints
 from support.nodes import NAME
 from support.served import BALANCER, ServedCluster, Wire, endpoint, simulate
 
-T = TypeVar("T")
 BAD = "1"
 CALLER = "caller"
 NOTICED_S = SILENCE_MAX_S + 2 * PING_PERIOD_S
@@ -182,7 +181,7 @@ class Scene:
             self._leases.append(lease)
         return lease
 
-    def start(self, work: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+    def start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task that is cancelled at the end of the scene."""
         self._tasks.append(asyncio.create_task(work))
         return self._tasks[-1]
@@ -198,7 +197,7 @@ class Scene:
         leases = [(one.identity, one.term, one.lost.is_set(), one.step_down_requested.is_set()) for one in self._leases]
         return {"lease": brief(info), "generation": declaration.generation, "lost, asked": leases}
 
-    async def play(self, row: "Play") -> Outcome:
+    async def play(self, row: Play) -> Outcome:
         """Run a row, let the bad node recover, and return what happened."""
         if self._route == ALL_ENDPOINTS:
             self.cluster.announce()

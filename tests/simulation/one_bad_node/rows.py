@@ -77,7 +77,7 @@ async def exited(scene: Scene, duration: str | int) -> Lease:
     return lease
 
 
-async def next_holder(scene: Scene, duration: str = LONG_LEASE) -> "asyncio.Task[int]":
+async def next_holder(scene: Scene, duration: str = LONG_LEASE) -> asyncio.Task[int]:
     """Let bob queue at a healthy node, and return a task that ends with his term."""
     client = await scene.elsewhere()
 
@@ -209,7 +209,7 @@ async def members(scene: Scene) -> Any:
     return found.epoch, [node.name for node in found.nodes]
 
 
-async def until_leader(watch: AsyncGenerator[Transition, None], identity: str, term: int = 0) -> int:
+async def until_leader(watch: AsyncGenerator[Transition], identity: str, term: int = 0) -> int:
     """Read a watch until it names this leader, and return the term. Terms must not fall."""
     async for transition in watch:
         if transition.kind != "resync":
@@ -509,7 +509,7 @@ class Owners:
         self._taken = asyncio.Event()
         scene.effect = self._effect
 
-    def join(self, client: Client, identity: str) -> "asyncio.Task[Any]":
+    def join(self, client: Client, identity: str) -> asyncio.Task[Any]:
         """Start a candidate."""
         return self._scene.start(client.shards(NAME, identity, self._work))
 

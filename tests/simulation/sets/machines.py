@@ -27,7 +27,7 @@ class SeededProcess(Process):
 class CuttableWire(Wire):
     """A connection whose packets wait while its client is cut off."""
 
-    _cluster: "Machines"
+    _cluster: Machines
     is_cut = False
     """Whether this one connection loses all packets, so that neither side learns when the other closes it."""
 

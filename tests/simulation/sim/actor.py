@@ -34,7 +34,7 @@ def _routes(nodes: list[str]) -> Routes:
 class _Socket:
     """A connection attempt and the resulting connection."""
 
-    def __init__(self, actor: "Actor", contact: Contact) -> None:
+    def __init__(self, actor: Actor, contact: Contact) -> None:
         self._actor = actor
         self._timeout: Timer | None = None
         self._is_over = False
@@ -111,7 +111,7 @@ class Actor:
         is_admin: Whether the client only declares and revokes leases, and never holds one.
     """
 
-    def __init__(self, world: "World", name: str, nodes: list[str], *, is_admin: bool = False) -> None:
+    def __init__(self, world: World, name: str, nodes: list[str], *, is_admin: bool = False) -> None:
         self.world = world
         self.name = name
         self.is_admin = is_admin
@@ -151,7 +151,7 @@ class Actor:
 
     # --- actions ---
 
-    def want(self, lease: "Lease", is_waiting: bool, nonce: str = "") -> None:
+    def want(self, lease: Lease, is_waiting: bool, nonce: str = "") -> None:
         """Start campaigning for the lease, unless this client is already doing so or the lease is marked as idle.
 
         A ``nonce`` is supplied as by a caller of the SDK. By default, the client takes a new one.

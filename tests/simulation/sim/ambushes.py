@@ -38,7 +38,7 @@ CALM_MS: Final = 3_000.0
 class Ambushes:
     """Pauses a client, silences a node or stalls a disk at the moment when it takes a step."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._chance = random.Random(f"ambushes {world.plan.seed}")
         self._victims: dict[str, Callable[[], None]] = {}
@@ -46,7 +46,7 @@ class Ambushes:
         self._waiting: dict[str, list[Callable[[], None]]] = {}
         self._last: dict[str, Any] = {}
 
-    def granted(self, actor: "Actor", read: Callable[[], None]) -> bool:
+    def granted(self, actor: Actor, read: Callable[[], None]) -> bool:
         """Maybe pause a client before it reads a grant. If so, return True, and call ``read`` after the pause."""
         process = actor.process
         if not self._strikes(process.host, "is granted a lease"):
@@ -63,7 +63,7 @@ class Ambushes:
         self._last_until(process.host, self._chance.uniform(0.8, 1.3) * self._world.some_duration_ms(), end)
         return True
 
-    def loses(self, node: "Node", member: str, message: Any) -> bool:
+    def loses(self, node: Node, member: str, message: Any) -> bool:
         """Return whether the network loses a message. A silent node loses its requests about leases, and its pages."""
         step = SENT.get(type(message))
         if step is not None and message.key.startswith(LEASE):
@@ -80,12 +80,12 @@ class Ambushes:
                 self._world.chronicle.broken(node.name, target.name)
         return True
 
-    def reached(self, node: "Node", step: str) -> None:
+    def reached(self, node: Node, step: str) -> None:
         """End the faults that wait for this step of a change of members."""
         for end in self._waiting.pop(step, ()):
             self._world.engine.later(self._moment_ms() * self._chance.choice([1, 3, 8]), end)
 
-    def stores_copy(self, node: "Node") -> None:
+    def stores_copy(self, node: Node) -> None:
         """Maybe stall the disk of a member that has chosen its sources."""
         step = "stores a copy in silence" if node.name in self._victims else "stores a copy"
         if self._strikes(f"the disk of {node.name}", step):

@@ -51,7 +51,7 @@ class Declared(NamedTuple):
 class Call(NamedTuple):
     """A request without an answer. ``message`` is as the caller gave it, and ``is_own`` marks a holder's release."""
 
-    actor: "Actor"
+    actor: Actor
     message: Any
     began: Moment
     write: Write | None
@@ -61,7 +61,7 @@ class Call(NamedTuple):
 class Answers:
     """Judges the calls of one run."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world, self._counts = world, world.counts
         self.truth = Truth(world)
         self._ledger = Ledger(lambda text: world.referee.violated(text))
@@ -78,7 +78,7 @@ class Answers:
 
     # --- requests --------------------------------------------------------------------------------------------
 
-    def asked(self, actor: "Actor", request: Request, *, is_own: bool = False) -> None:
+    def asked(self, actor: Actor, request: Request, *, is_own: bool = False) -> None:
         """Record the start of a call."""
         message = request.next or request.message
         name = message.prefix if type(message) is wire.SpecsRequest else getattr(message, "name", "")
@@ -146,7 +146,7 @@ class Answers:
             self._ordered.setdefault(nonce, self._running_members())
         return ""
 
-    def _running_members(self) -> "set[Node]":
+    def _running_members(self) -> set[Node]:
         members = {member.uuid for member in self._world.roster.deciding().members}
         return {node for node in self._world.nodes.values() if node.member in members and not node.process.is_dead}
 
@@ -170,7 +170,7 @@ class Answers:
         if not campaign.is_waiting:
             self._tries[campaign] = self.truth.now(campaign.name)
 
-    def rejected(self, actor: "Actor", campaign: Campaign, denied: wire.Denied | None) -> None:
+    def rejected(self, actor: Actor, campaign: Campaign, denied: wire.Denied | None) -> None:
         """Judge a denial."""
         began = self._tries.pop(campaign, None)
         if began is not None and denied is not None:
@@ -183,7 +183,7 @@ class Answers:
         self._tries.pop(campaign, None)
         self._granted.add(_grant(campaign))
 
-    def renewed(self, actor: "Actor", campaign: Campaign) -> None:
+    def renewed(self, actor: Actor, campaign: Campaign) -> None:
         """Check that no renewal begins after another client was told that the lease is no longer renewed (S7)."""
         told_ms = self._unrenewed_ms.get(campaign.holder.nonce)
         # A limit of the protocol: the order is lost with a member that restarts or is replaced.

@@ -32,7 +32,7 @@ class Changes:
         answer: The latest status of that change, as reported by a node.
     """
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self.world = world
         self.roster, self.counts = world.roster, world.counts
         self.chance = random.Random(f"changes {world.plan.seed}")
@@ -87,7 +87,7 @@ class Changes:
     def _request(self, add: int, remove: int) -> MembersRequest:
         return MembersRequest(0, self._learners(add), tuple(member.uuid for member in self._members()[:remove]))
 
-    def _node(self) -> "Node | None":
+    def _node(self) -> Node | None:
         nodes = [node for node in self.world.nodes.values() if node.is_running and node.is_serving]
         return self.chance.choice(nodes) if nodes else None
 

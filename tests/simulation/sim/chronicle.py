@@ -46,7 +46,7 @@ Key = tuple[object, ...]
 class WatchedPlatter(Platter):
     """A disk whose unusually long writes are recorded."""
 
-    def __init__(self, chronicle: "Chronicle", name: str, fsync_ms: float) -> None:
+    def __init__(self, chronicle: Chronicle, name: str, fsync_ms: float) -> None:
         super().__init__(fsync_ms)
         self._chronicle, self._name = chronicle, name
 
@@ -61,7 +61,7 @@ class WatchedPlatter(Platter):
 class Chronicle:
     """Records the disruptions, memberships and holding periods of a run without affecting the run."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world, self._engine = world, world.engine
         self.round_trip_ms = ROUND_TRIP_LATENCIES * world.plan.weather.latency_ms
         self.write_ms = WRITE_FSYNCS * world.plan.fsync_ms
@@ -151,7 +151,7 @@ class Chronicle:
         """Return whether a node went down and is not ready again yet."""
         return (Down, name) in self._lasting
 
-    def started(self, node: "Node") -> None:
+    def started(self, node: Node) -> None:
         """Count a node as down until it is ready, allowing it ``RECONNECT_MS`` to reach all of its peers."""
         world, started_ms = self._world, self._engine.now
 
@@ -184,7 +184,7 @@ class Chronicle:
 
     # --- holders -------------------------------------------------------------------------------------------------
 
-    def won(self, actor: "Actor", campaign: Campaign) -> None:
+    def won(self, actor: Actor, campaign: Campaign) -> None:
         """Record that a client has acquired a lease. Clients that only poll a single node are not checked."""
         if actor.name != actor.process.host:
             return

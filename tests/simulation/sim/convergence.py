@@ -28,7 +28,7 @@ LOOK_MS: Final = 500.0
 class Writes:
     """Writes the registers that are not leases, through random nodes, until the faults stop."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._chance = random.Random(f"writes {world.plan.seed}")
 
@@ -41,7 +41,7 @@ class Writes:
             self._write(chance.choice(nodes), chance.choice(KINDS))
         world.engine.later(chance.expovariate(1 / WRITE_EVERY_MS), self.go_on)
 
-    def _write(self, node: "Node", kind: str) -> None:
+    def _write(self, node: Node, kind: str) -> None:
         declarations, number = node.sessions.declarations, self._chance.randrange(4)
 
         def on_end(generation: int, code: str, text: str) -> None:
@@ -55,7 +55,7 @@ class Writes:
             declarations.declare(f"sim/d{number}", Spec(1_000) if kind == "a declaration" else None, on_end)
 
 
-def check_convergence(world: "World") -> None:
+def check_convergence(world: World) -> None:
     """Run until each member has every value that a majority has accepted in this epoch. A copy brought the others."""
     until_ms = world.engine.now + REPAIR_MS
     while missed := _missed(world):
@@ -65,7 +65,7 @@ def check_convergence(world: "World") -> None:
         world.engine.run(world.engine.now + LOOK_MS)
 
 
-def _missed(world: "World") -> str:
+def _missed(world: World) -> str:
     latest = world.roster.latest
     nodes = [node for node in world.nodes.values() if node.is_running and latest.member(node.member) is not None]
     accepted = Counter(

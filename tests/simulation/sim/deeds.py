@@ -41,7 +41,7 @@ NO_MAJORITY_MS = 5_000.0
 class Deeds:
     """Performs random client actions until the faults stop."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self.world = world
         self.engine, self.counts = world.engine, world.counts
         self._apart_until_ms = 0.0
@@ -198,7 +198,7 @@ class Deeds:
             after_ms + self._call_ms(chance), partial(world.declare, lease, lease.spec(lease.duration_ms))
         )
 
-    def _another(self, lease: "Lease", chance: random.Random) -> wire.Spec | None:
+    def _another(self, lease: Lease, chance: random.Random) -> wire.Spec | None:
         """Pick a random lease declaration.
 
         A declaration that blocks grants stays in effect until it is replaced or the faults stop.
@@ -287,12 +287,12 @@ class Deeds:
                 timeout_ms = 900 * chance.random()
             actor.process.later(timeout_ms, partial(self._time_out, actor, lease))
 
-    def _try(self, actor: Actor, lease: "Lease", chance: random.Random) -> None:
+    def _try(self, actor: Actor, lease: Lease, chance: random.Random) -> None:
         """Try to acquire a lease while the members lose each other."""
         actor.want(lease, False)
         self.engine.later(self._call_ms(chance), lambda: self._cut_majority(actor, NO_MAJORITY_MS))
 
-    def _time_out(self, actor: Actor, lease: "Lease") -> None:
+    def _time_out(self, actor: Actor, lease: Lease) -> None:
         if not self.world.is_healed and (campaign := actor.campaigns.get(lease.name)) is not None:
             self.counts["a waiter timed out"] += campaign.phase is Phase.WANTED
             actor.abandon(lease.name)

@@ -50,7 +50,7 @@ class Rows(MemoryDisk):
         self.damage = ""
         self._ledger = Contents().ledger
 
-    def copy(self) -> "Rows":
+    def copy(self) -> Rows:
         """Return an unlocked snapshot of this disk."""
         twin = super().copy()
         assert isinstance(twin, Rows)

@@ -10,19 +10,19 @@ if TYPE_CHECKING:
     from simulation.sim.world import World
 
 
-def _term(world: "World", disk: Rows, lease: str) -> int:
+def _term(world: World, disk: Rows, lease: str) -> int:
     """Return the lease's term on this disk, or the cluster's minimum term if that is higher."""
     record = disk.records.get(LEASE + lease)
     return max(world.roster.latest.floor, record.value.term if record is not None and record.value is not None else 0)
 
 
-def durable_terms(world: "World") -> list[dict[str, int]]:
+def durable_terms(world: World) -> list[dict[str, int]]:
     """Return each member's durable terms, by lease."""
     disks = [disk for disk in world.honest_disks() if world.roster.latest.member(disk.member) is not None]
     return [{lease: _term(world, disk, lease) for lease in world.leases} for disk in disks]
 
 
-def unknown_boots(world: "World") -> Iterator[tuple[str, str]]:
+def unknown_boots(world: World) -> Iterator[tuple[str, str]]:
     """Yield (node, peer) for each node that is connected to a peer but has not stored the peer's incarnation."""
     living = {node.member: node for node in world.nodes.values() if not node.process.is_dead}
     for node in living.values():
@@ -38,7 +38,7 @@ def unknown_boots(world: "World") -> Iterator[tuple[str, str]]:
                 yield node.name, peer.name
 
 
-def lost_by_majority(world: "World", lease: str, term: int) -> int | None:
+def lost_by_majority(world: World, lease: str, term: int) -> int | None:
     """Return None if a majority of disks store ``term`` or a later term, and otherwise the number of disks that do."""
     having = {disk.member for disk in world.roster.disks() if _term(world, disk, lease) >= term}
     return None if world.roster.deciding().quorum().is_met(having) else len(having)

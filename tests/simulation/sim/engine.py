@@ -62,7 +62,7 @@ class Timer:
 
     __slots__ = ("call", "process")
 
-    def __init__(self, call: Call | None, process: "Process | None") -> None:
+    def __init__(self, call: Call | None, process: Process | None) -> None:
         self.call = call
         self.process = process
 
@@ -76,7 +76,7 @@ class Process:
 
     __slots__ = ("_engine", "backlog", "clock", "host", "is_dead", "is_stopped", "left", "name", "on_countdown")
 
-    def __init__(self, engine: "Engine", name: str, host: str, clock: Clock) -> None:
+    def __init__(self, engine: Engine, name: str, host: str, clock: Clock) -> None:
         self._engine = engine
         self.name = name
         self.host = host
@@ -110,7 +110,7 @@ class Process:
 class Loop:
     """The subset of the event loop interface that ``node/connection.py`` uses."""
 
-    def __init__(self, engine: "Engine", process: Process) -> None:
+    def __init__(self, engine: Engine, process: Process) -> None:
         self._engine = engine
         self._process = process
 

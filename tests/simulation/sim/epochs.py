@@ -33,7 +33,7 @@ class EpochChecker:
         longest_grant_ms: The longest duration plus lock delay that was ever proposed.
     """
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._first: dict[str, int] = {}
         self._asked_in: dict[tuple[str, type, int], int] = {}
@@ -41,11 +41,11 @@ class EpochChecker:
         self._highest: dict[int, int] = {}
         self.longest_grant_ms = 0
 
-    def started(self, node: "Node") -> None:
+    def started(self, node: Node) -> None:
         """Record which epoch is stored on a node's disk when the node starts."""
         self._advance(node, _first_epoch(node.disk))
 
-    def opened(self, node: "Node", configuration: Configuration) -> None:
+    def opened(self, node: Node, configuration: Configuration) -> None:
         """Check that a majority has durably left the previous epoch."""
         epoch, roster = configuration.epoch, self._world.roster
         self._advance(node, epoch)
@@ -53,7 +53,7 @@ class EpochChecker:
         if not roster.configurations[epoch - 2].quorum().is_met(left):
             self._world.referee.violated(f"epoch: {node.name} opens {epoch} while {epoch - 1} can still decide (K3)")
 
-    def sent(self, node: "Node", target: str, message: Any) -> None:
+    def sent(self, node: Node, target: str, message: Any) -> None:
         """Check a message that a node is about to send."""
         kind = type(message)
         if kind is Renew:
@@ -71,7 +71,7 @@ class EpochChecker:
         elif kind is Accept:
             self.proposed(node, message)
 
-    def proposed(self, node: "Node", message: Accept) -> None:
+    def proposed(self, node: Node, message: Accept) -> None:
         """Check that a new term exceeds the minimum term and all terms proposed before the last recovery."""
         value, world = message.value, self._world
         if value.holder is None or not message.key.startswith(LEASE):
@@ -88,10 +88,10 @@ class EpochChecker:
         self._highest[era] = max(self._highest.get(era, 0), value.term)
         self.longest_grant_ms = max(self.longest_grant_ms, (value.duration_ms or 0) + value.lock_delay_ms)
 
-    def _advance(self, node: "Node", epoch: int) -> None:
+    def _advance(self, node: Node, epoch: int) -> None:
         self._first[node.member] = max(self._first.get(node.member, 0), epoch)
 
-    def _answers(self, node: "Node", epoch: int) -> None:
+    def _answers(self, node: Node, epoch: int) -> None:
         opened = node.disk.configuration
         if opened is None or opened.epoch < epoch:
             self._world.referee.violated(f"epoch: {node.name} answers in {epoch}, which its disk has not opened (K4)")

@@ -34,7 +34,7 @@ LOOK_MS = 20.0
 class Faults:
     """Injects a random sequence of faults."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self.world = world
         self.engine = world.engine
         self.chance = self._schedule = random.Random(f"faults {world.plan.seed}")

@@ -28,12 +28,12 @@ SPANS_MS = (20.0, 20.0, 300.0, 300.0, 2_500.0, 8_000.0)
 class Interruptions:
     """Decides at random, once per node, epoch and step, whether to interrupt the node."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._chance = random.Random(f"interruptions {world.plan.seed}")
         self._seen: set[tuple[str, int, str]] = set()
 
-    def sent(self, node: "Node", message: Any) -> None:
+    def sent(self, node: Node, message: Any) -> None:
         """Detect a step of a membership change from a message that the node sends."""
         kind = type(message)
         if kind is Following:
@@ -43,7 +43,7 @@ class Interruptions:
         elif kind in (Accept, Accepted) and message.key == MEMBER_KEY:
             self.reached(node, "proposed" if kind is Accept else "accepted")
 
-    def reached(self, node: "Node", step: str) -> None:
+    def reached(self, node: Node, step: str) -> None:
         """Randomly crash or partition a node that has just taken one of ``STEPS``."""
         world, chance = self._world, self._chance
         place = (node.member, world.roster.latest.epoch, step)
@@ -66,7 +66,7 @@ class Interruptions:
         share = chance.choice([0.5, 1.0])
         world.faults.cut([pair for pair in pairs if chance.random() < share], f"{node.name}, which {step}", span_ms)
 
-    def _crash(self, node: "Node", step: str, span_ms: float) -> None:
+    def _crash(self, node: Node, step: str, span_ms: float) -> None:
         world = self._world
         world.counts[f"a node crashed when it {step}"] += 1
         world.pause_ms = span_ms

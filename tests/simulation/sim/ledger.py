@@ -22,7 +22,7 @@ class Write:
     text: str
     causes: Callable[[Hashable], bool]
     failure: str = ""
-    effects: list[tuple[str, list["Write"]]] = field(default_factory=list)
+    effects: list[tuple[str, list[Write]]] = field(default_factory=list)
 
 
 class Ledger:

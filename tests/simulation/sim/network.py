@@ -38,7 +38,7 @@ class Weather:
 class End:
     """One end of a simulated connection, which acts as the transport for its protocol object."""
 
-    def __init__(self, network: "Network", process: Process, protocol: Any) -> None:
+    def __init__(self, network: Network, process: Process, protocol: Any) -> None:
         self.network = network
         self.process = process
         self.protocol = protocol
@@ -112,7 +112,7 @@ class End:
 class Network:
     """All connections of a run."""
 
-    def __init__(self, engine: Engine, weather: Weather, counts: "Counter[str]") -> None:
+    def __init__(self, engine: Engine, weather: Weather, counts: Counter[str]) -> None:
         self.engine = engine
         self.weather = weather
         self.counts = counts

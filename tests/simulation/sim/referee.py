@@ -38,7 +38,7 @@ class Referee(MemberJudge):
         super().begin_era()
         self.era_began_ms = self.world.engine.now
 
-    def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
+    def installed(self, node: Node, record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
         """Pass a stored value to the judge of answers."""
         super().installed(node, record, is_whole=is_whole, is_vote=is_vote)
         if record.value is not None:
@@ -60,7 +60,7 @@ class Referee(MemberJudge):
 
     # --- replies to clients ---
 
-    def heard(self, actor: "Actor", message: Any) -> None:
+    def heard(self, actor: Actor, message: Any) -> None:
         """Check a message from a node to a client."""
         counts = self.counts
         match message:
@@ -85,7 +85,7 @@ class Referee(MemberJudge):
             case wire.Verified():
                 counts["a token was verified" if message.is_current else "a stale token was recognised"] += 1
 
-    def _is_not_robbed(self, actor: "Actor", message: wire.Failed) -> None:
+    def _is_not_robbed(self, actor: Actor, message: wire.Failed) -> None:
         """Check that no node rejects an acquire request from the holder, whatever the lease declaration (S4)."""
         campaign = actor.core.campaigns.at_node.asks.get(message.request)
         if campaign is None or message.code != "refused" or not self.believes(actor, campaign):
@@ -97,7 +97,7 @@ class Referee(MemberJudge):
     def _event(self, kind: Kind, lease: str, nonce: str, term: int, until_ms: float = 0.0, node: str = "") -> None:
         self.history.append(Event(self.world.engine.now, kind, lease, nonce, term, until_ms, node))
 
-    def _until(self, actor: "Actor", campaign: Campaign) -> float:
+    def _until(self, actor: Actor, campaign: Campaign) -> float:
         """Return the simulated time at which the client's lease expires, assuming its machine is not suspended.
 
         Only one clock runs during a suspend, so ``suspended`` records a corrected time.
@@ -113,7 +113,7 @@ class Referee(MemberJudge):
         ends_raw = float("inf") if clock.suspended_since is not None else now + left_raw / clock.rates[0]
         return min(now + left_boot / clock.rates[1], ends_raw)
 
-    def suspended(self, process: "Process") -> None:
+    def suspended(self, process: Process) -> None:
         """Record new expiry times for a suspended holder, based on the clock that keeps running (protocol, section 4).
 
         After resuming, the holder uses both clocks again. If its lease then expires earlier, the holder reports the
@@ -124,7 +124,7 @@ class Referee(MemberJudge):
                 if actor.process is process and self.believes(actor, campaign):
                     self._event(Kind.RENEWED, name, nonce, campaign.term, self._until(actor, campaign))
 
-    def asked(self, actor: "Actor", campaign: Campaign) -> None:
+    def asked(self, actor: Actor, campaign: Campaign) -> None:
         """Record the start of a campaign."""
         nonce = campaign.holder.nonce
         self.live_nonces[nonce] = actor
@@ -132,7 +132,7 @@ class Referee(MemberJudge):
         self._acquires[nonce] = op
         self.operations.setdefault(campaign.name, []).append(op)
 
-    def won(self, actor: "Actor", campaign: Campaign) -> None:
+    def won(self, actor: Actor, campaign: Campaign) -> None:
         """Record that a client has acquired a lease, and check mutual exclusion, term order and durability."""
         now, name, nonce = self.world.engine.now, campaign.name, campaign.holder.nonce
         self.world.engine.say(actor.name, f"BELIEVES {name} term {campaign.term}, nonce {nonce[:8]}")
@@ -157,7 +157,7 @@ class Referee(MemberJudge):
         op.returned, op.term = now, campaign.term
         self.check_disks(name)
 
-    def _count_win(self, actor: "Actor", campaign: Campaign) -> None:
+    def _count_win(self, actor: Actor, campaign: Campaign) -> None:
         counts, before = self.counts, self._terms.get(campaign.name)
         counts["granted"] += 1
         counts["granted for ever"] += campaign.duration_ms is None
@@ -181,13 +181,13 @@ class Referee(MemberJudge):
         if how and how != "released" and lease is not None and lease.lock_delay_ms:
             counts["taken after a lock delay"] += 1
 
-    def renewed(self, actor: "Actor", campaign: Campaign) -> None:
+    def renewed(self, actor: Actor, campaign: Campaign) -> None:
         """Check and record a client's lease renewal."""
         if campaign.duration_ms is not None:
             self._is_guarded(actor, campaign)
         self._event(Kind.RENEWED, campaign.name, campaign.holder.nonce, campaign.term, self._until(actor, campaign))
 
-    def stopped(self, actor: "Actor", campaign: Campaign, how: str) -> None:
+    def stopped(self, actor: Actor, campaign: Campaign, how: str) -> None:
         """Record that a client no longer considers itself the holder of a lease."""
         nonce = campaign.holder.nonce
         self.world.engine.say(actor.name, f"no longer believes {campaign.name} term {campaign.term}: {how}")
@@ -198,7 +198,7 @@ class Referee(MemberJudge):
             self.counts["a belief ended by its own clock"] += 1
         self.world.chronicle.stopped(campaign, how)
 
-    def rejected(self, actor: "Actor", campaign: Campaign, denied: Any, error: LeaderLeaseError | None) -> None:
+    def rejected(self, actor: Actor, campaign: Campaign, denied: Any, error: LeaderLeaseError | None) -> None:
         """Record that a campaign ended without a grant."""
         nonce = campaign.holder.nonce
         op = self._acquires[nonce]
@@ -214,7 +214,7 @@ class Referee(MemberJudge):
             self.counts[f"rejected: {getattr(error, 'code', '')}"] += 1
             self._event(Kind.UNKNOWN, campaign.name, nonce, 0)
 
-    def gave_up(self, actor: "Actor", campaign: Campaign) -> None:
+    def gave_up(self, actor: Actor, campaign: Campaign) -> None:
         """Record an abandoned campaign, whose outcome stays unknown."""
         self._event(Kind.UNKNOWN, campaign.name, campaign.holder.nonce, 0)
         self.counts["abandoned while it asked"] += 1
@@ -244,7 +244,7 @@ class Referee(MemberJudge):
 
     # --- requests ------------------------------------------------------------------------------------------------
 
-    def releasing(self, actor: "Actor", campaign: Campaign, successor: str) -> Callable[[Any, Any], None]:
+    def releasing(self, actor: Actor, campaign: Campaign, successor: str) -> Callable[[Any, Any], None]:
         """Record a release request and return the callback for its reply."""
         self._released_nonces.add(campaign.holder.nonce)
         op = Op("release", campaign.holder.nonce, self.world.engine.now)
@@ -260,7 +260,7 @@ class Referee(MemberJudge):
 
         return answered
 
-    def reading(self, actor: "Actor", message: Any) -> Callable[[Any, Any], None] | None:
+    def reading(self, actor: Actor, message: Any) -> Callable[[Any, Any], None] | None:
         """Record a client request, and return a callback for its reply, or None if the reply is not tracked."""
         match message:
             case wire.GetRequest(_, name):
@@ -289,7 +289,7 @@ class Referee(MemberJudge):
             case _:
                 return None
 
-    def _read(self, actor: "Actor", name: str, began: float, answer: Any, error: Any) -> None:
+    def _read(self, actor: Actor, name: str, began: float, answer: Any, error: Any) -> None:
         if error is not None or not answer.items:
             return
         info = answer.items[0]
@@ -311,7 +311,7 @@ class Referee(MemberJudge):
         else:
             self.counts[f"read as {info.state}"] += 1
 
-    def watched(self, actor: "Actor", transition: wire.Transition) -> None:
+    def watched(self, actor: Actor, transition: wire.Transition) -> None:
         """Check that a watch reports missed terms instead of skipping them silently."""
         self.counts[f"watched: {transition.kind}"] += 1
         before, term = actor.watched_terms.get(transition.name, 0), transition.term
@@ -364,6 +364,6 @@ class Referee(MemberJudge):
         """Return the simulated time at which this holder's lease will expire, or 0 if it is no longer held."""
         return self._until(*self._believing[name][nonce]) if self.is_believed(name, nonce) else 0.0
 
-    def believes(self, actor: "Actor", campaign: Campaign) -> bool:
+    def believes(self, actor: Actor, campaign: Campaign) -> bool:
         """Return whether the client currently believes that it holds the lease."""
         return campaign.phase is Phase.HELD and campaign.remaining_ms(actor.clock()) > 0

@@ -22,7 +22,7 @@ class Roster:
         gone: Lost or removed disks, in their final state.
     """
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self.configurations: list[Configuration] = []
         self.gone: list[Rows] = []

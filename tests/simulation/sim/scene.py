@@ -23,7 +23,7 @@ class Scene(World):
     """Runs ``script`` under the checkers that judge each step. A cut link loses its messages between nodes."""
 
     def __init__(
-        self, script: Callable[["Scene"], None], trace: Callable[[str], None] | None = None, *, seed: int = 0
+        self, script: Callable[[Scene], None], trace: Callable[[str], None] | None = None, *, seed: int = 0
     ) -> None:
         plan = Plan(
             seed=seed,

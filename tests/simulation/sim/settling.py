@@ -16,7 +16,7 @@ Shown = tuple[int, str]
 """A term, and the nonce of its holder or an empty string."""
 
 
-def check_stranded(world: "World") -> None:
+def check_stranded(world: World) -> None:
     """Check that no permanent lock is left with a client that has given it up, or was told that it had not won (S5)."""
     for name in world.leases:
         chosen = world.referee.chosen_value(LEASE + name)
@@ -29,7 +29,7 @@ def check_stranded(world: "World") -> None:
                 )
 
 
-def check_settling(world: "World") -> None:
+def check_settling(world: World) -> None:
     """Run until all agree on the chosen holders (S18)."""
     until_ms = world.engine.now + SETTLE_MS
     while why := next(filter(None, (_unsettled(world, name) for name in world.leases)), ""):
@@ -46,14 +46,14 @@ def disagreement(name: str, chosen: Shown, shown: dict[str, Shown]) -> str:
     return ""
 
 
-def _unsettled(world: "World", name: str) -> str:
+def _unsettled(world: World, name: str) -> str:
     chosen = world.referee.chosen_value(LEASE + name)
     if chosen is None or not world.referee.is_believed(name, chosen.nonce):
         return f"progress: no client believes in the chosen value of {name}"
     return disagreement(name, (chosen.term, chosen.nonce), _views(world, name) | _watches(world, name))
 
 
-def _views(world: "World", name: str) -> dict[str, Shown]:
+def _views(world: World, name: str) -> dict[str, Shown]:
     shown = {}
     for node in world.nodes.values():
         if node.is_running and world.roster.latest.member(node.member) is not None:
@@ -65,7 +65,7 @@ def _views(world: "World", name: str) -> dict[str, Shown]:
     return shown
 
 
-def _watches(world: "World", name: str) -> dict[str, Shown]:
+def _watches(world: World, name: str) -> dict[str, Shown]:
     return {
         f"the watch of {actor.name}": _shown(last.term, last.holder) if last is not None else (0, "")
         for actor in world.actors.values()

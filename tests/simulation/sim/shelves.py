@@ -58,11 +58,11 @@ class _Life:
 class ShelfChecker:
     """Checks the rules of this module during one run."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world, self._counts = world, world.counts
         self._lives: dict[str, _Life] = {}
 
-    def started(self, node: "Node") -> None:
+    def started(self, node: Node) -> None:
         """Add the hooks to a new node process."""
         life = self._lives[node.name] = _Life()
         acceptor, counts = node.driver.acceptor, self._counts
@@ -115,7 +115,7 @@ class ShelfChecker:
                 self._check(node)
         self._world.engine.later(LOOK_MS, self.look)
 
-    def sent(self, node: "Node", target: str, message: Any) -> None:
+    def sent(self, node: Node, target: str, message: Any) -> None:
         """Check a node when it acknowledges a renewal, and remember its leases when it completes a copy."""
         kind = type(message)
         if kind is Renewed:
@@ -132,14 +132,14 @@ class ShelfChecker:
 
     # --- what a node has ---
 
-    def _records(self, node: "Node") -> dict[str, Record]:
+    def _records(self, node: Node) -> dict[str, Record]:
         """Return the records of the leases that a node does not have in memory, as they are after its queued writes."""
         is_opening = node.engine_parts.membership.opening is not None
         records = self._lives[node.name].stored if is_opening else node.storage.records_to_be()
         registers = node.driver.acceptor.registers
         return {key: record for key, record in records.items() if key.startswith(LEASE) and key not in registers}
 
-    def _leases(self, node: "Node") -> Leases:
+    def _leases(self, node: Node) -> Leases:
         acceptor = node.driver.acceptor
         entries = [acceptor.entry(key) for key in acceptor.registers if key.startswith(LEASE)]
         entries += map(_entry, self._records(node).values())
@@ -147,7 +147,7 @@ class ShelfChecker:
 
     # --- within an epoch ---
 
-    def _check(self, node: "Node") -> None:
+    def _check(self, node: Node) -> None:
         records = self._records(node)
         for key, record in records.items():
             if record.value is not None and record.value.holder is not None and not (record.released or record.expired):
@@ -157,14 +157,14 @@ class ShelfChecker:
         if _is_voting(node):
             self._check_memory(node, records)
 
-    def _check_timers(self, node: "Node") -> None:
+    def _check_timers(self, node: Node) -> None:
         now_ms = node.ports.now_ms()
         for key, register in node.driver.acceptor.registers.items():
             record = node.disk.records.get(key)
             if record is not None and record.expired and (register.is_live(now_ms) or register.since is not None):
                 self._violated(f"belief: {node.name} times or renews {key}, which its disk shows as expired (V2)")
 
-    def _check_sums(self, node: "Node", records: dict[str, Record]) -> None:
+    def _check_sums(self, node: Node, records: dict[str, Record]) -> None:
         acceptor = node.driver.acceptor
         entries = [_entry(record) for record in records.values() if record.value is not None]
         if len(entries) != acceptor.unloaded:
@@ -177,7 +177,7 @@ class ShelfChecker:
         if total != acceptor.sums.total:
             self._violated(f"sums: {node.name} has another sum than its registers give (V3)")
 
-    def _check_memory(self, node: "Node", records: dict[str, Record]) -> None:
+    def _check_memory(self, node: Node, records: dict[str, Record]) -> None:
         acceptor, life = node.driver.acceptor, self._lives[node.name]
         before = life.seen if life.epoch == acceptor.epoch else {}
         life.epoch, life.seen = acceptor.epoch, dict(_promises(acceptor, records))
@@ -204,7 +204,7 @@ class ShelfChecker:
 
         return patch.object(epochs, "plan", judged)
 
-    def _planned(self, node: "Node", others: Sequence[Copy], *, is_source: bool) -> None:
+    def _planned(self, node: Node, others: Sequence[Copy], *, is_source: bool) -> None:
         life = self._lives[node.name]
         followed = node.engine_parts.membership.copying._followed.items()
         sources = [life.pages[member, one.ended_request] for member, one in followed if one.copy in others]
@@ -218,7 +218,7 @@ class ShelfChecker:
         life.may_keep_dropped = not all(copy.is_partial for copy in others)
         life.stored = node.storage.records_to_be()
 
-    def _opened(self, node: "Node", configuration: Configuration) -> None:
+    def _opened(self, node: Node, configuration: Configuration) -> None:
         life = self._lives[node.name]
         life.has_taken_over = False
         life.pages.clear()
@@ -233,7 +233,7 @@ class ShelfChecker:
                     self._violated(f"epoch: {node.name} opens with {has} in {where}, its sources had {due} (K3, V3)")
         self._check(node)
 
-    def _check_source(self, node: "Node", reader: "Node", page: CopyPage) -> None:
+    def _check_source(self, node: Node, reader: Node, page: CopyPage) -> None:
         membership = reader.engine_parts.membership
         is_used = page.is_sealed and membership.is_behind and membership.known.epoch == page.epoch + 1
         if is_used and self._lives[node.name].has_taken_over and not reader.process.is_dead:
@@ -243,7 +243,7 @@ class ShelfChecker:
         self._world.referee.violated(text)
 
 
-def _is_voting(node: "Node") -> bool:
+def _is_voting(node: Node) -> bool:
     return node.driver.acceptor.epoch > 0 and node.driver.acceptor.next is None
 
 
@@ -252,7 +252,7 @@ def _entry(record: Record) -> Copied:
     return Copied(record.key, record.accepted, record.value, is_released, record.value is not None)
 
 
-def _on_disk(node: "Node") -> Leases:
+def _on_disk(node: Node) -> Leases:
     records = node.disk.records.values()
     return {one.key: _entry(one) for one in records if one.key.startswith(LEASE) and one.value is not None}
 

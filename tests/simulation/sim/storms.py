@@ -28,7 +28,7 @@ READY_LOOK_MS = 20.0
 class Storms(Faults):
     """Injects a random sequence of the combined faults in ``plan.STORMS``."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         super().__init__(world)
         self._duration_ms = float(min(lease.duration_ms or 3_000 for lease in world.plan.leases))
         self._span_max_ms = 2 * self._duration_ms

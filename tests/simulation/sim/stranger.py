@@ -30,7 +30,7 @@ class Stranger:
         model: The node whose Hello is copied and then altered according to ``kind``.
     """
 
-    def __init__(self, world: "World", kind: str, target: "Node", model: "Node") -> None:
+    def __init__(self, world: World, kind: str, target: Node, model: Node) -> None:
         self._world = world
         self._kind = kind
         self._target = target
@@ -65,7 +65,7 @@ class Stranger:
         """Ignore the disconnect, which is expected."""
 
 
-def _hello(kind: str, target: "Node", model: "Node") -> Hello:
+def _hello(kind: str, target: Node, model: Node) -> Hello:
     hello = model.hello()
     changes: dict[str, Any]
     match kind:

@@ -23,13 +23,13 @@ ROUNDING_MS = 4.0
 class TimerChecker:
     """Checks the lease timers at each epoch change in a simulator run."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._latest_ms: dict[tuple[str, str], float] = {}
         """The latest expiry of any member's timer, by lease and nonce, assuming the slowest allowed clock."""
         self._chosen_ms: dict[tuple[str, int], float] = {}
 
-    def sent(self, node: "Node", message: Any) -> None:
+    def sent(self, node: Node, message: Any) -> None:
         """Inspect an outgoing message, and record the start of a membership change or the sender's lease timers."""
         if type(message) is Moved:
             chosen = message.configuration
@@ -37,13 +37,13 @@ class TimerChecker:
         elif type(message) is CopyPage and message.timers is not None and message.timers.keys:
             self.note(node)
 
-    def note(self, node: "Node") -> None:
+    def note(self, node: Node) -> None:
         """Record when a member's lease timers expire, because other members may copy those timers."""
         now, slowest = self._world.engine.now, 1 - self._world.plan.rho_ppm / 1e6
         for key, nonce, left_ms in _timers(node):
             self._latest_ms[key, nonce] = max(self._latest_ms.get((key, nonce), 0.0), now + left_ms / slowest)
 
-    def opened(self, node: "Node", configuration: Configuration) -> None:
+    def opened(self, node: Node, configuration: Configuration) -> None:
         """Check that no lease timer expires too early or too late when a node opens an epoch."""
         world, rate = self._world, node.process.clock.rates[0]
         now, referee = world.engine.now, world.referee
@@ -58,7 +58,7 @@ class TimerChecker:
                 referee.violated(f"epoch: {node.name} opens with more time for {key} than any member had left (F10)")
 
 
-def _timers(node: "Node") -> Iterator[tuple[str, str, int]]:
+def _timers(node: Node) -> Iterator[tuple[str, str, int]]:
     """Yield the key, holder nonce and remaining time of each timed lease that has not been released."""
     now_ms = node.ports.now_ms()
     for key, register in node.driver.acceptor.registers.items():

@@ -41,7 +41,7 @@ def grant_of(value: Value) -> Grant:
 class Truth:
     """Looks at the chosen values, the members' timers and the holders' clocks."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._stored_ms: dict[str, dict[Grant, float]] = {}
         """For each register, when a member last stored each grant, which may have started its timer."""

@@ -29,7 +29,7 @@ FORMER = Holder("former", "", "f" * 32)
 class Vacancies:
     """Fills the disks with vacant leases, and leaves the clients' leases idle from time to time."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         assert world.plan.shelving is not None
         self._world, self._shelving = world, world.plan.shelving
         self._chance = random.Random(f"vacancies {world.plan.seed}")
@@ -72,7 +72,7 @@ class Vacancies:
         self._world.engine.later(0.0, self._idle)
         self.checker.look()
 
-    def started(self, node: "Node") -> None:
+    def started(self, node: Node) -> None:
         """Check a new node from now on."""
         self.checker.started(node)
 

@@ -39,7 +39,7 @@ class _Span:
 class Vouching:
     """Checks the renewal replies on one client connection."""
 
-    def __init__(self, world: "World", client: str) -> None:
+    def __init__(self, world: World, client: str) -> None:
         self._world = world
         self._client = client
         self._sent_ms: dict[int, float] = {}

@@ -73,7 +73,7 @@ class Result:
 
     seed: int
     digest: str
-    counts: "Counter[str]"
+    counts: Counter[str]
     simulated_ms: float
     events: int
     violation: str = ""

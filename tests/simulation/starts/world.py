@@ -111,32 +111,32 @@ class Host(Struct, frozen=True, kw_only=True, cache_hash=True):
     def configuration(self) -> Configuration | None:
         return self.facts.disk.configuration
 
-    def but(self, **fields: Any) -> "Host":
+    def but(self, **fields: Any) -> Host:
         return replace(self, **fields)
 
-    def with_facts(self, **fields: Any) -> "Host":
+    def with_facts(self, **fields: Any) -> Host:
         return self.but(facts=replace(self.facts, **fields))
 
-    def with_settings(self, **fields: Any) -> "Host":
+    def with_settings(self, **fields: Any) -> Host:
         return self.with_facts(settings=replace(self.settings, **fields))
 
-    def with_disk(self, **fields: Any) -> "Host":
+    def with_disk(self, **fields: Any) -> Host:
         return self.with_facts(disk=replace(self.facts.disk, **fields))
 
-    def with_truth(self, **fields: Any) -> "Host":
+    def with_truth(self, **fields: Any) -> Host:
         return self.but(truth=replace(self.truth, **fields))
 
-    def with_record(self, record: Record) -> "Host":
+    def with_record(self, record: Record) -> Host:
         records = {one.key: one for one in (*self.registers, record)}
         return self.but(registers=tuple(records[key] for key in sorted(records)))
 
-    def stopped(self) -> "Host":
+    def stopped(self) -> Host:
         """Return the host with its process stopped and its in-memory state discarded."""
         old = self.facts
         facts = Facts(settings=old.settings, disk=old.disk, history=old.history, listed=old.listed)
         return self.but(facts=facts, state=DOWN, joined=None, is_timed=False, saw_quorum=False)
 
-    def formatted(self) -> "Host":
+    def formatted(self) -> Host:
         """Return the host with an empty database and a new disk identity in the same data directory."""
         formats = self.formats + 1
         blank = self.but(formats=formats, registers=(), carried=(), is_removed=False)
@@ -232,7 +232,7 @@ class World(NamedTuple):
     def named(self, names: str) -> list[Host]:
         return [host for host in self.hosts if host.name in names]
 
-    def put(self, *changed: Host) -> "World":
+    def put(self, *changed: Host) -> World:
         hosts = list(self.hosts)
         for host in changed:
             hosts[HOSTS.index(host.name)] = _one(host)

@@ -34,10 +34,10 @@ DELAY_S = 0.000_5
 
 Address = tuple[str, int]
 
-_here: contextvars.ContextVar["Host"] = contextvars.ContextVar("host")
+_here: contextvars.ContextVar[Host] = contextvars.ContextVar("host")
 
 
-def here() -> "Host":
+def here() -> Host:
     """Return the host of the calling code."""
     return _here.get()
 
@@ -45,7 +45,7 @@ def here() -> "Host":
 class Host:
     """A machine or a pod, with one process."""
 
-    def __init__(self, loop: "Loop", name: str, ip: str) -> None:
+    def __init__(self, loop: Loop, name: str, ip: str) -> None:
         self.name, self.ip = name, ip
         self.ports: dict[int, Callable[[], asyncio.Protocol]] = {}
         self.streams: dict[Stream, None] = {}
@@ -55,7 +55,7 @@ class Host:
         self.context = contextvars.copy_context()
         self.context.run(_here.set, self)
 
-    def start(self, work: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]":
+    def start(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         """Run a task on this host."""
         return self._loop.create_task(work, context=self.context.copy())
 
@@ -83,7 +83,7 @@ class Socket:
     def getsockname(self) -> Address:
         return self.own
 
-    def dup(self) -> "Socket":
+    def dup(self) -> Socket:
         return self
 
     __enter__ = dup
@@ -97,7 +97,7 @@ class Socket:
 class Stream(asyncio.Transport):
     """One end of a TCP connection. What is sent over a broken link arrives when the link is mended."""
 
-    def __init__(self, loop: "Loop", host: Host, sock: Socket, protocol: Any) -> None:
+    def __init__(self, loop: Loop, host: Host, sock: Socket, protocol: Any) -> None:
         super().__init__({"socket": sock, "sockname": sock.own, "peername": sock.peer})
         self.host, self.other = host, self
         self._loop, self._protocol = loop, protocol

@@ -62,7 +62,7 @@ class Series:
         self._values.setdefault(series, {}).update((number, one) for number, one in values.items() if one is not None)
         self._last = max(self._last, *values)
 
-    def take(self, other: "Series", relabel: Callable[[Labels], Iterable[Labels]]) -> None:
+    def take(self, other: Series, relabel: Callable[[Labels], Iterable[Labels]]) -> None:
         """Store the series of another installation, each under all the labels that ``relabel`` returns for it."""
         for series, values in other._values.items():
             for labels in relabel(dict(_LABEL.findall(series))):

@@ -73,7 +73,7 @@ class Process:
     """A running program, and where it serves its metrics."""
 
     host: Host
-    task: "asyncio.Task[None]"
+    task: asyncio.Task[None]
     port: int
     labels: dict[str, str]
     program: Any = None
@@ -243,7 +243,7 @@ class Shop:
         self.processes[name] = Process(host, host.start(work), port, labels | {"pod": name})
         self.processes[name].task.add_done_callback(lambda task: self._on_exit(host, task))
 
-    def _on_exit(self, host: Host, task: "asyncio.Task[None]") -> None:
+    def _on_exit(self, host: Host, task: asyncio.Task[None]) -> None:
         host.unplug()
         if not task.cancelled():
             task.result()

@@ -60,7 +60,7 @@ class Pod:
         await asyncio.sleep(SETTLE_S)
         return int(status)
 
-    async def queue(self, identity: str) -> "asyncio.Task[leaderlease.Lease]":
+    async def queue(self, identity: str) -> asyncio.Task[leaderlease.Lease]:
         waiting = asyncio.create_task(self.other.acquire(NAME, identity))
         await asyncio.sleep(SETTLE_S)
         return waiting

@@ -28,23 +28,23 @@ class Reader:
         self.inputs: list[str] = []
         self.frame = play({"scene": scene})
 
-    def do(self, *inputs: str) -> "Reader":
+    def do(self, *inputs: str) -> Reader:
         self.inputs += inputs
         self.frame = play({"scene": self.frame.scene, "inputs": ".".join(self.inputs)})
         return self
 
-    def until(self, label: str) -> "Reader":
+    def until(self, label: str) -> Reader:
         """Take steps until a message with this label is in flight."""
         while not any(row.label.startswith(label) for row in self.flying):
             self.do("next")
         return self
 
-    def finish(self) -> "Reader":
+    def finish(self) -> Reader:
         while self.frame.upcoming:
             self.do("next")
         return self
 
-    def drop(self, targets: str) -> "Reader":
+    def drop(self, targets: str) -> Reader:
         return self.do(*(f"drop-{row.number}" for row in self.flying if row.target in targets))
 
     @property

@@ -251,7 +251,7 @@ class Story:
             for candidate in candidates:
                 await candidate.has_asked.wait()
 
-    async def _show_running_out(self, until: "asyncio.Task[object]", dead: Candidate) -> None:
+    async def _show_running_out(self, until: asyncio.Task[object], dead: Candidate) -> None:
         with self._say.bar() as bar:
             while not until.done():
                 info = await self._client.get(LEASE)

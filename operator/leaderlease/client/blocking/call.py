@@ -10,9 +10,8 @@ import threading
 from collections.abc import Coroutine
 from concurrent.futures import CancelledError
 from contextlib import suppress
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
-T = TypeVar("T")
 SIGNAL_CHECK_S: Final = 0.2
 """How often a blocked caller wakes up to let signal handlers run.
 
@@ -20,7 +19,7 @@ Python runs handlers only in the main thread, which is not woken if the kernel d
 """
 
 
-class Call(Generic[T]):
+class Call[T]:
     """Schedules a coroutine on an event loop and lets another thread wait for the result."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> None:

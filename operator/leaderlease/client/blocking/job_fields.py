@@ -213,5 +213,5 @@ def _signature(function: Callable[..., object]) -> inspect.Signature:
     try:
         # An annotation may name a type that only a type checker imports.
         return inspect.signature(function, annotation_format=Format.FORWARDREF)
-    except (TypeError, ValueError):  # Some built-in functions have none.
+    except TypeError, ValueError:  # Some built-in functions have none.
         return _ANY_CALL

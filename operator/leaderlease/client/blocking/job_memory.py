@@ -9,7 +9,7 @@ step is one operation of a dictionary.
 import os
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from leaderlease.client.blocking.job_fields import Filled, Template
 from leaderlease.errors import ConfigError, JobFailed
@@ -18,9 +18,6 @@ JOBS_MAX: Final = 10_000
 """How many jobs are remembered, and how many warnings. The oldest is forgotten first."""
 PERIODS_MAX: Final = 2
 """How many periods of a job are remembered. At a boundary, calls of two periods arrive in any order."""
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 @dataclass(slots=True)
@@ -104,7 +101,7 @@ class CallMemory:
         return f"a call is skipped whatever its arguments, because its name {why}; {self._template.advice(filled)}"
 
 
-def _kept(table: dict[K, V], key: K, new: V, most: int) -> V:
+def _kept[K, V](table: dict[K, V], key: K, new: V, most: int) -> V:
     """Return the entry of a key, or add the new one and forget the oldest beyond ``most``."""
     found = table.setdefault(key, new)
     if len(table) > most:

@@ -19,7 +19,7 @@ class _Definition(NamedTuple):
     file: str
     line: int
 
-    def is_same(self, other: "_Definition") -> bool:
+    def is_same(self, other: _Definition) -> bool:
         """Return whether this is one function. A script is also loaded as ``__main__``, and a cell under new files."""
         is_same_place = self.module == other.module or (bool(self.file) and self.file == other.file)
         return is_same_place and (self.title, self.line) == (other.title, other.line)

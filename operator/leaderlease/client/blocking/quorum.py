@@ -1,20 +1,18 @@
 """The blocking SDK's ``client.quorum`` API, which lists and changes the quorum's members."""
 
 from collections.abc import Coroutine, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from leaderlease.client import quorum
 from leaderlease.client.arguments import Seconds
 from leaderlease.client.quorum import CHANGE_TIMEOUT_S, OnProgress
 from leaderlease.wire.session.members import Members
 
-T = TypeVar("T")
-
 
 class Runner(Protocol):
     """A function that runs a coroutine in the client's background thread and waits for the result."""
 
-    def __call__(self, work: Coroutine[Any, Any, T], /) -> T:
+    def __call__[T](self, work: Coroutine[Any, Any, T], /) -> T:
         """Run ``work`` and return its result."""
 
 

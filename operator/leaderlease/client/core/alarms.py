@@ -6,11 +6,10 @@ deadline (see ``clock``). After an early check the alarm is set again, so renewa
 
 import heapq
 import math
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from leaderlease.client.core.clock import Instant
 
-T = TypeVar("T")
 Deadline = tuple[float, float]
 """The readings of the boot-time clock and of the raw clock at which an alarm fires."""
 STALE_MIN: Final = 64
@@ -20,7 +19,7 @@ Beyond this number, stale entries are purged once they outnumber the live entrie
 """
 
 
-class Alarms(Generic[T]):
+class Alarms[T]:
     """A collection of deadline timers, with at most one timer per object.
 
     The leases of a session are renewed together, so objects with the same deadline share their heap entries.

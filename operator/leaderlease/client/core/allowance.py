@@ -10,7 +10,7 @@ them sees the other.
 """
 
 from enum import Enum, auto
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 
 class Decision(Enum):
@@ -31,10 +31,7 @@ class Cause(Protocol):
         """The longest time for which the release may wait."""
 
 
-CauseT = TypeVar("CauseT", bound=Cause)
-
-
-class Allowance(Generic[CauseT]):
+class Allowance[CauseT: Cause]:
     """The work that one lease has allowed. Times are readings of the raw clock.
 
     Attributes:

@@ -222,7 +222,7 @@ class QuorumView(msgspec.Struct, frozen=True):
         return (self.is_known, self.is_available, self.is_lost, self.awaits_era)
 
     @property
-    def shown(self) -> "QuorumView":
+    def shown(self) -> QuorumView:
         """A copy of this view with ``ballot_highest`` cleared, so that elections do not trigger a reconcile."""
         return msgspec.structs.replace(self, ballot_highest=0)
 

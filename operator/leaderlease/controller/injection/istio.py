@@ -32,7 +32,7 @@ def rewritten_probes(spec: Json) -> Any:
     text = next((one.get("value") for one in proxy.get("env") or () if one.get("name") == VARIABLE_PROBES), None)
     try:
         return msgspec.json.decode(str(text)) or {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
 
 

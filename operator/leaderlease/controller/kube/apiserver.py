@@ -6,6 +6,7 @@
 """
 
 import asyncio
+import builtins
 import contextlib
 import copy
 import os
@@ -240,7 +241,7 @@ class Api:
             raise
         return found
 
-    async def list(self, kind: Kind, namespace: str = "", selector: str = "") -> "tuple[list[Json], int]":
+    async def list(self, kind: Kind, namespace: str = "", selector: str = "") -> tuple[builtins.list[Json], int]:
         """Fetch all objects of a kind using pagination, and return them with the list's resourceVersion.
 
         Args:
@@ -412,7 +413,7 @@ def message_of(raw: bytes) -> str:
     """Extract the error message from the body of an API server response."""
     try:
         return str(_decode(raw)["message"])
-    except (msgspec.DecodeError, KeyError, TypeError):
+    except msgspec.DecodeError, KeyError, TypeError:
         return raw[:200].decode(errors="replace")
 
 
@@ -420,7 +421,7 @@ def _is_ending(raw: bytes) -> bool:
     try:
         causes = _decode(raw)["details"]["causes"]
         return any(cause["reason"] == _ENDING for cause in causes)
-    except (msgspec.DecodeError, KeyError, TypeError):
+    except msgspec.DecodeError, KeyError, TypeError:
         return False
 
 

@@ -21,7 +21,7 @@ def proxy_for(server: str, environment: Mapping[str, str]) -> str | None:
     try:
         url = urlsplit(server)
         host, port = url.hostname or "", url.port or PORTS[url.scheme]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return None  # the first request reports the invalid URL
     proxy = _variable(environment, f"{url.scheme}_proxy")
     address = _address(host)

@@ -15,7 +15,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Hashable
 from enum import StrEnum
-from typing import Final, Generic, NamedTuple, Self, TypeVar
+from typing import Final, NamedTuple, Self
 
 from leaderlease.backoff import doubled, jittered
 
@@ -28,8 +28,6 @@ OVERDUE_S: Final = 10.0
 """How long a key may wait before it is overdue."""
 OVERDUE_MAX: Final = 2
 """Maximum number of workers that process overdue keys. The others remain free for urgent keys."""
-
-Key = TypeVar("Key", bound=Hashable)
 
 
 class Subject(StrEnum):
@@ -67,7 +65,7 @@ class QueueKey(NamedTuple):
         return f"{self.namespace}/{self.name}" if self.subject is Subject.LEASE else ""
 
 
-class _Tenant(Generic[Key]):
+class _Tenant[Key: Hashable]:
     """One tenant's pending and in-progress queue keys.
 
     Attributes:
@@ -99,7 +97,7 @@ class _Tenant(Generic[Key]):
         return key in (self.again if key in self.busy else self.dirty)
 
 
-class Queue(Generic[Key]):
+class Queue[Key: Hashable]:
     """A deduplicating work queue. Each tenant's keys are processed in FIFO order, with urgent keys first.
 
     Args:

@@ -10,7 +10,7 @@ The status is the operator's memory, but another release or a person may have ch
 import contextlib
 from collections.abc import Mapping
 from types import UnionType
-from typing import Annotated, Any, Final, TypeVar, get_args, get_origin
+from typing import Annotated, Any, Final, get_args, get_origin
 
 import msgspec
 
@@ -30,10 +30,7 @@ class StatusPart(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True
     """
 
 
-Part = TypeVar("Part", bound=StatusPart)
-
-
-def read_status(body: Mapping[str, Any] | None, kind: type[Part]) -> Part:
+def read_status[Part: StatusPart](body: Mapping[str, Any] | None, kind: type[Part]) -> Part:
     """Return all that can be read of the status of an object. It is empty if the object is missing or new."""
     found: Part | None = _readable((body or {}).get("status") or {}, kind)
     return kind() if found is None else found

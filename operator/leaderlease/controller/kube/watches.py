@@ -169,7 +169,7 @@ class Watches:
         raw = await answer.read()
         try:
             names = {one["name"] for one in msgspec.json.decode(raw)["groups" if is_groups else "resources"]}
-        except (msgspec.DecodeError, KeyError, TypeError):
+        except msgspec.DecodeError, KeyError, TypeError:
             raise aiohttp.ClientConnectionError(f"{answer.status}: {message_of(raw)}") from None
         if missing := ({GROUP} if is_groups else OUR_PLURALS) - names:
             raise aiohttp.ClientConnectionError(f"the API server does not serve {', '.join(sorted(missing))} yet")

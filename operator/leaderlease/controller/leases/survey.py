@@ -111,5 +111,5 @@ async def _ask(session: aiohttp.ClientSession, pod: Pod, lease: str) -> SidecarR
             if response.status != 200 or not is_short:
                 return None
             return parse_report(await response.read(), is_shards=pod.container.has_shards(lease))
-    except (aiohttp.ClientError, TimeoutError):
+    except aiohttp.ClientError, TimeoutError:
         return None

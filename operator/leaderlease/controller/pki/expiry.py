@@ -93,7 +93,7 @@ async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | No
             _, writer = await asyncio.open_connection(sock=connected, **dial_options(context, host))
     except ssl.SSLCertVerificationError as error:
         return Validity() if error.verify_code == _HAS_EXPIRED else None
-    except (OSError, UnicodeError, ConfigError):
+    except OSError, UnicodeError, ConfigError:
         return None
     found = writer.get_extra_info("peercert")
     writer.close()

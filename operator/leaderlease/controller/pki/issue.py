@@ -318,7 +318,7 @@ def _is_good(pair: Pair, names: tuple[str, ...], ca: Pair, until: datetime.datet
     try:
         certificate.verify_directly_issued_by(issuer)
         found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound):
+    except ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound:
         return False
     return set(found) == set(_general_names(names)) and certificate.not_valid_after_utc > until
 

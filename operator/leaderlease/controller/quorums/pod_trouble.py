@@ -93,6 +93,6 @@ def _message(line: str) -> str:
     """Return the message of a JSON log record, without its changing time. Return other lines as they are."""
     try:
         return msgspec.json.decode(line, type=_Record).msg.rpartition("\n")[2]
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         # The kubelet keeps only the last 2 KiB of a log, which can be the end of a record's traceback.
         return line.removesuffix('"}').rpartition("\\n")[2] if line.endswith('"}') else line

@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -31,8 +31,6 @@ OWN_COPY: Final = "carried.msgpack"
 """Name of the file with the registers that this node preserved from its own previous database (F9)."""
 MERGED_COPY: Final = "founded.msgpack"
 """Name of the file with the merged registers from all founding members, which slower founding members fetch."""
-
-T = TypeVar("T")
 
 
 def read_history(data: Path, origin: str) -> ClusterHistory:
@@ -174,7 +172,7 @@ def _era_set_aside(data: Path, origin: str | None) -> int:
     return max(eras)
 
 
-def _read(path: Path, decoder: "msgspec.json.Decoder[T] | msgspec.msgpack.Decoder[T]") -> T | None:
+def _read[T](path: Path, decoder: msgspec.json.Decoder[T] | msgspec.msgpack.Decoder[T]) -> T | None:
     try:
         return decoder.decode(path.read_bytes())
     except FileNotFoundError:

@@ -109,7 +109,7 @@ def parse_event_id(text: str, leases: Iterable[str]) -> dict[str, int]:
             short = next(iter(names))
         try:
             found[names[short]] = parse_term(number, "term", 0)
-        except (KeyError, ConfigError):
+        except KeyError, ConfigError:
             refuse(
                 "Last-Event-ID", text, "an event ID from this stream; omit the header to start from the current state"
             )

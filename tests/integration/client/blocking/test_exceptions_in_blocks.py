@@ -53,7 +53,7 @@ class Holder:
         self.leases: list[blocking.Lease] = []
         self._caplog = caplog
 
-    def run(self, program: Callable[[], object]) -> "asyncio.Future[BaseException | None]":
+    def run(self, program: Callable[[], object]) -> asyncio.Future[BaseException | None]:
         """Start a program, and return the exception with which it ends."""
 
         def catch() -> BaseException | None:
@@ -65,7 +65,7 @@ class Holder:
 
         return asyncio.ensure_future(asyncio.wait_for(asyncio.to_thread(catch), PATIENCE_S))
 
-    def fail(self, form: str, error: BaseException, need: float) -> "asyncio.Future[BaseException | None]":
+    def fail(self, form: str, error: BaseException, need: float) -> asyncio.Future[BaseException | None]:
         def work(lease: blocking.Lease) -> None:
             self.leases.append(lease)
             lease.check(need)

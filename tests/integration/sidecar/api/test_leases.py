@@ -36,7 +36,7 @@ class Raw:
     def __init__(self, port: int) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=PATIENCE_S)
 
-    def __enter__(self) -> "Raw":
+    def __enter__(self) -> Raw:
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -46,7 +46,7 @@ class Raw:
         """Send the data, ignoring a connection that the server has already closed."""
         try:
             self.socket.sendall(data)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             return
 
     def read_until(self, mark: bytes) -> bytes:

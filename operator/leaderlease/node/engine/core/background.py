@@ -10,7 +10,7 @@
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from leaderlease.node.engine.core.ports import Ports
 
@@ -30,7 +30,6 @@ Wait = Callable[[Callable[[], None]], None]
 """Starts a read from the disk, and calls its argument when the result is there."""
 SlowJob = Iterator[int | Wait]
 """A job that may also yield a ``Wait`` in the middle of a step. It then continues at once when the result is there."""
-T = TypeVar("T")
 
 
 class Background:
@@ -119,7 +118,7 @@ class Background:
         self._ports.call_later(rest_ms, end)
 
 
-def result_of(start: Callable[[Callable[[T], None]], None]) -> Generator[Wait, None, T]:
+def result_of[T](start: Callable[[Callable[[T], None]], None]) -> Generator[Wait, None, T]:
     """In a slow job, call ``start`` with a callback, and return the value that this callback gets."""
     results: list[T] = []
 
@@ -134,7 +133,7 @@ def result_of(start: Callable[[Callable[[T], None]], None]) -> Generator[Wait, N
     return results[0]
 
 
-def in_steps(items: Iterable[T], handle: Callable[[T], int | None]) -> Job:
+def in_steps[T](items: Iterable[T], handle: Callable[[T], int | None]) -> Job:
     """Return a background job that calls ``handle`` for each item, yielding after every ``STEP_ITEMS`` items.
 
     If ``handle`` returns a number, the job counts that many additional items as processed in the current step.

@@ -177,7 +177,7 @@ class VacantLeases:
             self._sweep_ms = SWEEP_MS
             self._ports.call_later(SWEEP_MS, self._sweep)
 
-    def _unload_oldest(self) -> Generator[int, None, None]:
+    def _unload_oldest(self) -> Generator[int]:
         room = unloaded.VACANT_KEPT
         self._sweep_ms = min(2 * self._sweep_ms, SWEEP_MAX_MS)
 

@@ -197,21 +197,21 @@ class Candidates:
 
     # --- changing --------------------------------------------------------------------------------------------
 
-    def joined(self, candidate: Candidate) -> "Candidates":
+    def joined(self, candidate: Candidate) -> Candidates:
         """Return a new queue with ``candidate`` inserted after all candidates of better or equal rank."""
         group = self._replica_set(candidate)
         sibling = self._entry(_REPLICA, group) if group is not None else None
         entry = _Entry(candidate, self._tickets + 1, age_ms=sibling.age_ms if sibling is not None else 0)
         return self._replace_entries((), (entry,))._with_updated_ages((candidate,))
 
-    def led_by(self, candidate: Candidate) -> "Candidates":
+    def led_by(self, candidate: Candidate) -> Candidates:
         """Return a new queue with ``candidate`` at the front, adding it if it is not yet queued."""
         entry = self._entry(_REQUEST, (candidate.session, candidate.request))
         if entry is None:
             return self.joined(candidate).led_by(candidate)
         return self._replace_entries((entry,), (replace(entry, ticket=-self._tickets - 1, is_first=True),))
 
-    def without(self, leaving: Iterable[Candidate]) -> "Candidates":
+    def without(self, leaving: Iterable[Candidate]) -> Candidates:
         """Return a new queue without the candidates in ``leaving``."""
         found = self._pair_with_entries(leaving)
         if len(found) == self.size:
@@ -219,11 +219,11 @@ class Candidates:
         queue = self._replace_entries([entry for entry, _ in found], ())
         return queue._with_updated_ages(candidate for _, candidate in found)
 
-    def without_one(self, candidate: Candidate) -> "Candidates":
+    def without_one(self, candidate: Candidate) -> Candidates:
         """Return a new queue with the given candidate removed."""
         return EMPTY_QUEUE if self.size == 1 and candidate is self.next else self.without((candidate,))
 
-    def updated(self, candidates: Iterable[Candidate]) -> "Candidates":
+    def updated(self, candidates: Iterable[Candidate]) -> Candidates:
         """Return a new queue in which the given candidates replace their queued versions.
 
         A candidate whose rank has changed moves as few positions as possible.
@@ -244,7 +244,7 @@ class Candidates:
             added.append(replace(entry, candidate=candidate, ticket=ticket))
         return self._replace_entries([entry for entry, _ in found], added)
 
-    def ranked(self, preference: str, pinned: str) -> "Candidates":
+    def ranked(self, preference: str, pinned: str) -> Candidates:
         """Return the queue sorted according to ``preference``.
 
         Only candidates that already hold a term, or whose nonce is ``pinned``, keep their place at the front.
@@ -262,7 +262,7 @@ class Candidates:
         first = queue._entry(_NONCE, pinned) if pinned else None
         return queue if first is None or first.is_first else queue.led_by(first.candidate)
 
-    def _sorted(self, preference: str) -> "Candidates":
+    def _sorted(self, preference: str) -> Candidates:
         queue = Candidates(preference=preference)
         entries = list(self._entries(_ALL, 0))
         groups = [queue._replica_set(entry.candidate) for entry in entries]
@@ -276,7 +276,7 @@ class Candidates:
         ]
         return queue._replace_entries((), added)
 
-    def _with_updated_ages(self, moved: Iterable[Candidate]) -> "Candidates":
+    def _with_updated_ages(self, moved: Iterable[Candidate]) -> Candidates:
         """Return the queue with ages recomputed for the ReplicaSets of the added or removed candidates in ``moved``."""
         if self._preference not in BY_AGE:
             return self
@@ -291,7 +291,7 @@ class Candidates:
                 added += [replace(entry, age_ms=age_ms) for entry in outdated]
         return self._replace_entries(removed, added)
 
-    def _replace_entries(self, removed: Sequence[_Entry], added: Sequence[_Entry]) -> "Candidates":
+    def _replace_entries(self, removed: Sequence[_Entry], added: Sequence[_Entry]) -> Candidates:
         if not removed and not added:
             return self
         items = changed(self._items, self._items_of(removed), self._items_of(added))

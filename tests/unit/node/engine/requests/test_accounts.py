@@ -104,7 +104,7 @@ class Site:
         """Return the principal of a token, or the reason for its refusal."""
         return self.auth.identify(hello(text), False)
 
-    async def __aenter__(self) -> "Site":
+    async def __aenter__(self) -> Site:
         self._listening = await asyncio.get_running_loop().create_server(self.server.accept, "127.0.0.1", 0)
         return self
 
