@@ -1,8 +1,9 @@
 // Works only while its sidecar leads, by the three rules of docs/sidecar.md.
-// With Go 1.19 or later: go build app.go && ./app
+// With Go 1.27 or later: go build app.go && ./app
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -43,10 +44,7 @@ func work(ctx context.Context, term int64) error {
 }
 
 func ask(method, path string) (answer status, err error) {
-	sidecar := os.Getenv("LEADERLEASE_URL")
-	if sidecar == "" {
-		sidecar = "http://127.0.0.1:4040"
-	}
+	sidecar := cmp.Or(os.Getenv("LEADERLEASE_URL"), "http://127.0.0.1:4040")
 	request, err := http.NewRequest(method, sidecar+path, nil)
 	if err != nil {
 		return answer, err

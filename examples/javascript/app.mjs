@@ -1,5 +1,5 @@
 // Works only while its sidecar leads, by the three rules of docs/sidecar.md.
-// With Node.js 18 or later: node app.mjs
+// With Node.js 26 or later: node app.mjs
 import { setTimeout as sleep } from "node:timers/promises";
 
 const SIDECAR = process.env.LEADERLEASE_URL || "http://127.0.0.1:4040";

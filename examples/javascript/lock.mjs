@@ -1,5 +1,5 @@
 // Works under a lock by key, by the rules of docs/locks.md.
-// With Node.js 18 or later: node lock.mjs jobs/ann@example.org 10
+// With Node.js 26 or later: node lock.mjs jobs/ann@example.org 10
 import { setTimeout as sleep } from "node:timers/promises";
 
 const SIDECAR = process.env.LEADERLEASE_URL || "http://127.0.0.1:4040";

@@ -1,9 +1,10 @@
 // Works under a lock by key, by the rules of docs/locks.md.
-// With Go 1.19 or later: go run lock.go jobs/ann@example.org 10
+// With Go 1.27 or later: go run lock.go jobs/ann@example.org 10
 package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,10 +28,7 @@ type answer struct {
 }
 
 func post(path string, content map[string]string) (result answer, err error) {
-	sidecar := os.Getenv("LEADERLEASE_URL")
-	if sidecar == "" {
-		sidecar = "http://127.0.0.1:4040"
-	}
+	sidecar := cmp.Or(os.Getenv("LEADERLEASE_URL"), "http://127.0.0.1:4040")
 	body, _ := json.Marshal(content)
 	response, err := client.Post(sidecar+"/v1/locks"+path, "application/json", bytes.NewReader(body))
 	if err != nil {

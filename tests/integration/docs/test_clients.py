@@ -36,7 +36,7 @@ def command(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 def build(tool: str, source: Path, folder: Path) -> list[str]:
     """Return the command that runs a source file."""
-    require(shutil.which(tool), f"no {tool} (Debian: golang-go, default-jdk-headless, nodejs)")
+    require(shutil.which(tool), f"no {tool} (the examples need Go 1.27, JDK 25 and Node.js 26)")
     if tool != "go":
         return [tool, str(source)]
     program = str(folder / "app")

@@ -18,10 +18,7 @@ PROGRAMS = {
     "JavaScript": (
         "node",
         "hash.mjs",
-        'import zlib from "node:zlib"; '
-        # Debian 12 has Node.js 18, which computes this checksum only for the trailer of gzip.
-        "zlib.crc32 ??= (text) => zlib.gzipSync(text).subarray(-8).readUInt32LE(); "
-        "const count = 16; for (const item of [ITEMS]) console.log(HASH);",
+        'import zlib from "node:zlib"; const count = 16; for (const item of [ITEMS]) console.log(HASH);',
     ),
     "Go": (
         "go",
@@ -32,9 +29,8 @@ PROGRAMS = {
     "Java": (
         "java",
         "Hash.java",
-        "import java.util.zip.CRC32; import static java.nio.charset.StandardCharsets.UTF_8; "
-        "class Hash { public static void main(String[] arguments) { int count = 16; "
-        "for (String item : new String[] {ITEMS}) { HASH System.out.println(shard); } } }",
+        "import static java.nio.charset.StandardCharsets.UTF_8; "
+        "void main() { int count = 16; for (var item : List.of(ITEMS)) { HASH IO.println(shard); } }",
     ),
 }
 
