@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"k8s.io/klog/v2"
-	"k8s.io/utils/ptr"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -104,6 +103,6 @@ func annotateConfigMaps(mgr manager.Manager, c *candidate.Candidate, warm bool) 
 	return ctrl.NewControllerManagedBy(mgr).
 		For(&corev1.ConfigMap{}).
 		WithEventFilter(seen).
-		WithOptions(controller.Options{EnableWarmup: ptr.To(warm)}).
+		WithOptions(controller.Options{EnableWarmup: new(warm)}).
 		Complete(reconcile.Func(annotate))
 }
