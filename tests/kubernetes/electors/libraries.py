@@ -23,6 +23,8 @@ from support.waiting import PATIENCE_S, until
 ALL = ("client-go", "controller-runtime", "python", "fabric8", "java", "rust")
 CLIENT_GO, RUNTIME, PYTHON, FABRIC8, JAVA, RUST = ALL
 GO_AND_PYTHON = (CLIENT_GO, RUNTIME, PYTHON)
+FABRIC8_7 = "fabric8-7"
+"""Not in ``ALL``. Unlike fabric8 8, it leads as soon as it reads its identity."""
 CAMEL = "camel"
 """Not in ``ALL``, because it needs a list of pods and a longer lease."""
 

@@ -14,6 +14,7 @@ from electors.libraries import (
     DEFAULT,
     ENDLESS,
     FABRIC8,
+    FABRIC8_7,
     GO_AND_PYTHON,
     JAVA,
     PYTHON,
@@ -138,10 +139,10 @@ def test_l1_program_that_restarts_with_its_identity_keeps_the_term(world: World,
     assert world.term() == term
 
 
-@each(FABRIC8)
+@each(FABRIC8_7)
 @pytest.mark.parametrize("trial", range(3))
 def test_l9_leader_whose_writes_all_fail_stops_when_it_is_cut_off(world: World, library: str, trial: int) -> None:
-    """fabric8 leads while reads show its identity, as after a restart during a cut.
+    """fabric8 7.5 leads while reads show its identity, as after a restart during a cut.
 
     Until a write succeeds, it has no deadline and reads at random intervals, so one trial may miss an overlap.
     """

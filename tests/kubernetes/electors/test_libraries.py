@@ -5,7 +5,19 @@ from dataclasses import replace
 
 import pytest
 
-from electors.libraries import CLIENT_GO, ENDLESS, FABRIC8, GO_AND_PYTHON, JAVA, PYTHON, RUNTIME, RUST, SHORT, each
+from electors.libraries import (
+    CLIENT_GO,
+    ENDLESS,
+    FABRIC8,
+    FABRIC8_7,
+    GO_AND_PYTHON,
+    JAVA,
+    PYTHON,
+    RUNTIME,
+    RUST,
+    SHORT,
+    each,
+)
 from electors.tap import Request, failure
 from electors.world import World
 from support.checkers.history import Violation
@@ -58,7 +70,7 @@ def test_library_releases_before_it_tells_the_program_to_stop(world: World, libr
         assert spec["leaseDurationSeconds"] == 1
 
 
-@each(FABRIC8)
+@each(FABRIC8_7)
 def test_library_starts_leading_when_a_read_shows_its_identity(world: World, library: str) -> None:
     """That is why other pods see a prefix (L9)."""
     pod, tap = world.tapped(ENDLESS)

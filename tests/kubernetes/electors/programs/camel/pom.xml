@@ -7,6 +7,7 @@
   <version>0</version>
   <packaging>pom</packaging>
   <dependencies>
+    <!-- Camel's modules must all have the version of camel-kubernetes. -->
     <dependency>
       <groupId>org.apache.camel</groupId>
       <artifactId>camel-kubernetes</artifactId>
@@ -25,7 +26,7 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>2.0.17</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>
