@@ -30,13 +30,11 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	factory, err := controller.NewContextFactory(ctx, controller.ContextOptions{
-		Kubeconfig:         *kubeconfig,
-		KubernetesAPIQPS:   100,
-		KubernetesAPIBurst: 100,
-		CertificateOptions: controller.CertificateOptions{
-			CertificateRequestMinimumBackoffDuration: time.Hour,
-			CertificateRequestMaximumBackoffDuration: 32 * time.Hour,
-		},
+		Kubeconfig:                               *kubeconfig,
+		KubernetesAPIQPS:                         100,
+		KubernetesAPIBurst:                       100,
+		CertificateRequestMinimumBackoffDuration: time.Hour,
+		CertificateRequestMaximumBackoffDuration: 32 * time.Hour,
 	})
 	if err != nil {
 		log.Fatal(err)
