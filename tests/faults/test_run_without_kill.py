@@ -13,6 +13,7 @@ import pytest
 
 import leaderlease
 from leaderlease.run import processes
+from support import pidfd
 from support.prerequisites import require
 from support.refusals import names
 from support.waiting import PATIENCE_S, until
@@ -61,13 +62,13 @@ def start(runs: Runs) -> Iterator[Start]:
         options = ("-q", "--identity", "alice", "--release-on-death", *options)
         wrapper = runs.start(*command, options=options, stdin=subprocess.PIPE, preexec_fn=_drop_kill)
         pid = int(next_line(wrapper))
-        survivors.append(os.pidfd_open(pid))
+        survivors.append(pidfd.of(pid))
         return wrapper, pid
 
     yield started
     for survivor in survivors:
         with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(survivor, signal.SIGKILL)
+            pidfd.kill(survivor)
         os.close(survivor)
 
 

@@ -157,7 +157,8 @@ class ApiServer:
                 raw = answer.read()
                 return json.loads(raw) if answer.headers.get_content_type() == "application/json" else raw.decode()
         except urllib.error.HTTPError as error:
-            text = error.read().decode(errors="replace")
+            with error:
+                text = error.read().decode(errors="replace")
             with contextlib.suppress(ValueError, KeyError, TypeError):
                 text = json.loads(text)["message"]
             raise ApiError(error.code, text) from None

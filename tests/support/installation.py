@@ -11,6 +11,7 @@ import socket
 import ssl
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from collections.abc import Mapping
 from pathlib import Path
@@ -87,6 +88,9 @@ class Process(Program):
         try:
             with urllib.request.urlopen(f"http://{self.address}:{port}{path}", timeout=5) as answer:
                 return str(answer.read().decode())
+        except urllib.error.HTTPError as error:
+            error.close()
+            return ""
         except OSError:
             return ""
 

@@ -44,7 +44,8 @@ class Replica(Program):
             with urllib.request.urlopen(f"http://127.0.0.1:{self._port}{path}", timeout=5) as answer:
                 return str(answer.read().decode())
         except urllib.error.HTTPError as error:
-            return str(error.read().decode())
+            with error:
+                return str(error.read().decode())
         except OSError:
             return ""
 

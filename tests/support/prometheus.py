@@ -75,9 +75,10 @@ class Prometheus(Program):
             with urllib.request.urlopen(url, timeout=10) as answer:
                 return json.load(answer)["data"]
         except urllib.error.HTTPError as error:
-            if error.code == 503:
-                raise  # Prometheus is still starting
-            raise AssertionError(f"{parameters}: {error.read().decode()}") from None
+            with error:
+                if error.code == 503:
+                    raise  # Prometheus is still starting
+                raise AssertionError(f"{parameters}: {error.read().decode()}") from None
 
     def query(self, expression: str) -> list[dict[str, Any]]:
         """Run an instant query, and return the series."""

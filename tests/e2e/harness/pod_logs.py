@@ -18,6 +18,7 @@ from typing import IO
 
 from e2e.harness import kube
 from e2e.harness.reigns import Reign, boottime_ms, check_reigns
+from support import pidfd
 from support.vanishing import contents, entries
 
 ACQUIRED = re.compile(rb"^(\d{4})-\S+ std\w+ F I(\d{4} [\d:.]+) .*successfully acquired lease", re.IGNORECASE)
@@ -118,7 +119,7 @@ class Follower:
         try:
             if pid is None:
                 raise ProcessLookupError
-            self._running[os.pidfd_open(pid)] = reign
+            self._running[pidfd.of(pid)] = reign
         except ProcessLookupError:
             reign.until_ms = boottime_ms()
         self.all.append(reign)

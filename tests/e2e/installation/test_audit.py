@@ -2,6 +2,7 @@
 
 import json
 import time
+import urllib.error
 import urllib.request
 import uuid
 from collections.abc import Iterator
@@ -196,6 +197,8 @@ def writer() -> str:
             with urllib.request.urlopen(url, timeout=2) as answer:
                 if address and b"active, term" in answer.read():
                     return str(pod["metadata"]["name"])
+        except urllib.error.HTTPError as error:
+            error.close()
         except OSError:
             continue
     return ""
