@@ -35,7 +35,6 @@ VERSIONS: Final = {
 }
 DEFAULT_VERSION: Final = "1.34"
 ETCD: Final = "etcd=3.4.16"
-GO: Final = "go-nocgo=1.26.3"
 GO_MODULE: Final = Path(__file__).parents[2] / "bench" / "peers" / "load"
 """Its go.mod and go.sum pin the source of ``GO_PROGRAMS``. The benchmarks use the same etcd and API server."""
 GO_PROGRAMS: Final = {
@@ -131,13 +130,13 @@ def _kubernetes_from_source(release: str) -> Path:
     options = ("-mod=readonly", "-buildvcs=false", "-trimpath", "-gcflags=all=-dwarf=false", f"-ldflags=-s {stamps}")
 
     def build(folder: Path) -> None:
-        go = ("env", "--unset=GOROOT", "GOTOOLCHAIN=local", "CGO_ENABLED=0", from_conda("go", GO) / "bin" / "go")
+        go = ("env", "CGO_ENABLED=0", "go")
         for name, package in GO_PROGRAMS.items():
             say(f"building {name} from source, which can take several minutes")
             run(*go, "build", *options, "-o", folder / name, package, cwd=GO_MODULE, timeout_s=GO_BUILD_TIMEOUT_S)
 
     pins = [(GO_MODULE / name).read_text() for name in ("go.mod", "go.sum")]
-    return cached(f"kubernetes-{release}", (GO, GO_PROGRAMS, options, pins), build)
+    return cached(f"kubernetes-{release}", (GO_PROGRAMS, options, pins), build)
 
 
 def require_kubelet(version: str) -> None:
