@@ -1,6 +1,6 @@
 """Clear errors for a program that mixes the objects of the async and the blocking client."""
 
-from typing import Final, NoReturn
+from typing import Final
 
 from leaderlease.errors import ConfigError
 
@@ -8,29 +8,12 @@ ASYNC: Final = "the async client (leaderlease.connect)"
 BLOCKING: Final = "the blocking client (leaderlease.blocking.connect)"
 
 
-class WrongStatement(ConfigError, TypeError, AttributeError):
-    """``with`` was used for ``async with``, or the reverse.
-
-    Python would raise ``TypeError``. Frameworks choose the statement with ``hasattr``, which needs ``AttributeError``.
-    """
-
-
 class OfAsyncClient:
-    """A context manager of the async client."""
-
-    @property
-    def __enter__(self) -> NoReturn:
-        raise WrongStatement(
-            f"this {type(self).__name__} belongs to {ASYNC}; use `async with`, or {BLOCKING} without an event loop"
-        )
+    """An object of the async client."""
 
 
 class OfBlockingClient:
-    """A context manager of the blocking client."""
-
-    @property
-    def __aenter__(self) -> NoReturn:
-        raise WrongStatement(f"this {type(self).__name__} belongs to {BLOCKING}; use `with`, or {ASYNC} in async code")
+    """An object of the blocking client."""
 
 
 def refuse_blocking(field: str, value: object, remedy: str) -> None:

@@ -58,10 +58,10 @@ async def test_elect_refuses_what_is_no_client() -> None:
 
 async def test_wrong_statement_names_the_right_one(async_side: Side, blocking_side: Side) -> None:
     for manager in (*async_side, async_side[0].lead(NAME, "alice")):
-        with raises(ConfigError, "`async with`"), manager:
+        with raises(TypeError, "use 'async with'"), manager:
             pass
     for manager in (*blocking_side, blocking_side[0].lead(NAME, "alice")):
-        with raises(TypeError, "`with`"):
+        with raises(TypeError, "use 'with'"):
             async with manager:
                 pass
 
