@@ -27,6 +27,7 @@ class LoopWriter(Writer):
         self.write_s = WRITE_S
         self._has_work = asyncio.Event()
         self._task = asyncio.create_task(self._work())
+        self._task.add_done_callback(lambda _: self.close())  # The end of a test cancels the shutdown of the node, too.
 
     def _run(self) -> None:
         """End the thread at once."""
