@@ -98,6 +98,22 @@ def cancellations() -> int:
     return 0 if task is None else task.cancelling()
 
 
+async def sleep_until_cancelled_again(time_s: float) -> None:
+    """Sleep, and leave a cancellation that was requested earlier to the next ``await``.
+
+    A ``TaskGroup`` whose child fails during a cancellation raises that failure, and requests the cancellation again.
+    """
+    task, earlier = asyncio.current_task(), cancellations()
+    try:
+        await asyncio.sleep(time_s)
+    except asyncio.CancelledError:
+        if task is None or not earlier or task.cancelling() > earlier:
+            raise
+        await asyncio.sleep(time_s)
+        task.uncancel()
+        task.cancel()
+
+
 def find_exit(error: BaseException) -> BaseException | None:
     """Return the exit that an exception stands for. A group can contain it, and a failed cleanup can replace it."""
     kinds = (SystemExit, KeyboardInterrupt, getattr(sys.modules.get("greenlet"), "GreenletExit", SystemExit))

@@ -130,6 +130,31 @@ async def test_h23_every_kind_of_cancellation_waits_for_the_work_that_was_checke
         await asyncio.gather(task, return_exceptions=True)
 
 
+@pytest.mark.parametrize("need", [0, 5])
+@pytest.mark.parametrize("form", ["lead", "acquire"])
+async def test_cancellation_that_a_task_group_repeats_releases_the_lease_and_ends_the_task(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, form: str, need: float
+) -> None:
+    time = VirtualTime(monkeypatch)
+    node = await quorum.node()
+
+    async def program() -> None:
+        async with leaderlease.connect(node.endpoint) as client:
+            block = getattr(client, form)(NAME, "alice", duration="30s")
+            async with block if form == "lead" else await block as lease:
+                lease.check(need)
+                await fails_in_a_task_group()
+
+    began_s = time.now_s
+    task = asyncio.create_task(program())
+    await asyncio.sleep(0.5)
+    task.cancel()
+    await quorum.received(wire.ReleaseRequest)
+    assert time.now_s - began_s == pytest.approx(max(need, 0.5), abs=0.001)
+    await asyncio.wait({task})
+    assert task.cancelled()
+
+
 @pytest.mark.parametrize("form", ["lead", "acquire"])
 @pytest.mark.parametrize(("need", "waited_s"), [(8, 8), (9, 0)])
 async def test_h23_async_block_waits_at_an_exit_only_if_at_most_8_s_are_left(
