@@ -157,7 +157,9 @@ def test_a_published_image_runs_on_its_platform(published: Registry, target: str
 def test_a_package_list_has_the_locked_and_the_system_packages(published: Registry, target: str, name: str) -> None:
     document = published.package_list(target, name)
     wanted = locked(ROOT / "requirements" / f"{target}.txt", f"{images.PYTHON}.0")
-    assert packages(document, "pypi") == {**wanted, "leaderlease": VERSION}
+    found = packages(document, "pypi")
+    assert found.pop("pip"), "the base image has it"
+    assert found == {**wanted, "leaderlease": VERSION}
     assert "libssl3" in packages(document, "deb")
     assert f"arch={name.removeprefix('linux/')}" in document
 
