@@ -1,0 +1,25 @@
+"""What injection and the agent's image agree on for a singleton: a program that runs under a copy of the wrapper.
+
+Manifests from ``leaderlease inject`` contain these paths, so they do not depend on the names of our modules.
+"""
+
+from typing import Final
+
+DIRECTORY: Final = "/leaderlease"
+"""Where the program's container has the copy."""
+MARKER: Final = f"{DIRECTORY}/run"
+"""The first word of a command that asks for the wrapper. There is no such file, so only an injected pod can start."""
+IN_IMAGE: Final = "/opt/leaderlease-wrapper"
+"""Where the agent's image has the copy."""
+
+LOADER: Final = "ld.so"
+LIBRARIES: Final = "lib"
+INTERPRETER: Final = "bin/python3"
+WRAPPER: Final = "wrapper.pyc"
+PROBE: Final = "probe.pyc"
+
+
+def command(script: str, directory: str = DIRECTORY) -> list[str]:
+    """Return the words that run ``WRAPPER`` or ``PROBE`` without any file or Python setting of the program's image."""
+    loader = [f"{directory}/{LOADER}", "--library-path", f"{directory}/{LIBRARIES}"]
+    return [*loader, f"{directory}/{INTERPRETER}", "-ISB", f"{directory}/{script}"]
