@@ -62,13 +62,17 @@ class _Seconds(float):
         return format_duration(round(self * 1_000))
 
 
+def variable_of(flag: str) -> str:
+    """Return the environment variable for a flag, for example LEADERLEASE_DATA for --data."""
+    return "LEADERLEASE_" + flag.partition("/")[0].removeprefix("--").replace("-", "_").upper()
+
+
 def option(*names: str, downward: str = "", **attributes: Any) -> Callable[[click.decorators.FC], click.decorators.FC]:
     """Create an option whose help text shows its default and its environment variables.
 
-    The variable name is derived from the flag, for example LEADERLEASE_DATA for --data. ``downward`` is an optional
-    fallback variable, such as POD_NAME from the Kubernetes downward API.
+    ``downward`` is an optional fallback variable, such as POD_NAME from the Kubernetes downward API.
     """
-    variable = "LEADERLEASE_" + names[0].partition("/")[0].removeprefix("--").replace("-", "_").upper()
+    variable = variable_of(names[0])
     default = attributes.get("default")
     if isinstance(default, float):
         attributes["default"] = _Seconds(default)

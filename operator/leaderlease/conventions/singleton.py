@@ -3,7 +3,9 @@
 Manifests from ``leaderlease inject`` contain these paths, so they do not depend on the names of our modules.
 """
 
-from typing import Final
+TYPE_CHECKING = False  # Every probe imports this module, and ``typing`` would cost more than the probe itself.
+if TYPE_CHECKING:
+    from typing import Final
 
 DIRECTORY: Final = "/leaderlease"
 """Where the program's container has the copy."""
@@ -17,6 +19,9 @@ LIBRARIES: Final = "lib"
 INTERPRETER: Final = "bin/python3"
 WRAPPER: Final = "wrapper.pyc"
 PROBE: Final = "probe.pyc"
+STATE: Final = "state"
+"""The folder of the copy on which a memory volume is mounted."""
+VARIABLE_ADDRESS: Final = "LEADERLEASE_POD_IP"
 
 
 def command(script: str, directory: str = DIRECTORY) -> list[str]:

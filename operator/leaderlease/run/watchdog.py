@@ -22,7 +22,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NoReturn
 
 from leaderlease.errors import ConfigError
@@ -173,13 +173,16 @@ class WatchdogProcess:
             os.kill(self.pid, number)
 
 
-def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> WatchdogProcess:
+def fork_watchdog(
+    argv: Sequence[str], on_death: OnDeath | None = None, environment: Mapping[str, str] = os.environ
+) -> WatchdogProcess:
     """Fork the watchdog process. Call this early, while memory use is low and there are no other threads or children.
 
     Args:
         argv: CMD and its arguments.
         on_death: Called in the watchdog if the wrapper exits while a lease is still registered for release (by a
             ``will`` message).
+        environment: The variables that CMD gets beside those of its lease.
 
     Raises:
         ConfigError: The platform is not Linux, or ``/proc`` is unavailable.
@@ -202,7 +205,7 @@ def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> Watch
         try:
             gc.disable()
             mine.close()
-            will = _Watchdog(theirs, argv, leftover_ms=LEFTOVER_MS).serve()
+            will = _Watchdog(theirs, argv, environment, leftover_ms=LEFTOVER_MS).serve()
             if will and on_death is not None:
                 on_death(will)
             code = 0
@@ -217,15 +220,18 @@ def serve_checks(argv: Sequence[str]) -> None:
     """Run the watchdog for a sidecar's health checks. Standard input is the socket connected to the sidecar."""
     sock = socket.socket(fileno=os.dup(0))
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    watchdog = _Watchdog(sock, argv)
+    watchdog = _Watchdog(sock, argv, os.environ)
     sock.send(b"ready")
     watchdog.serve()
 
 
 class _Watchdog:
-    def __init__(self, sock: socket.socket, argv: Sequence[str], *, leftover_ms: int = 0) -> None:
+    def __init__(
+        self, sock: socket.socket, argv: Sequence[str], environment: Mapping[str, str], *, leftover_ms: int = 0
+    ) -> None:
         self._socket = sock
         self._argv = list(argv)
+        self._environment = environment
         self._leftover_ms = leftover_ms
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._pid = os.getpid()
@@ -362,7 +368,7 @@ class _Watchdog:
             self._send_message("failed", error.errno)
             return
         if self._child == 0:
-            self._become_command(report, {**os.environ, **variables})
+            self._become_command(report, {**self._environment, **variables})
         os.close(report)
         with contextlib.suppress(OSError):
             # The child calls setpgid too, and the order does not matter. This call fails once CMD is running.

@@ -7,9 +7,10 @@ import pytest
 
 from leaderlease.local.quorum import LocalQuorum
 from support.holder_fixtures import nodes, own_nodes, quorum, recipes, runs, sidecars, virtual_time
+from support.singletons import wrapper_copy
 from support.wrappers import Runs, signal_nodes
 
-__all__ = ["nodes", "own_nodes", "quorum", "recipes", "runs", "sidecars", "virtual_time"]
+__all__ = ["nodes", "own_nodes", "quorum", "recipes", "runs", "sidecars", "virtual_time", "wrapper_copy"]
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 - Settings are files in one directory, and not variables. A client prefers its own variables to those files, so they win
   even if they come from ``envFrom``, which injection cannot read.
-- The containers of a service mesh are left alone.
+- The containers of a service mesh are left alone. In a singleton, so are all but the program's.
 """
 
 import posixpath
@@ -10,7 +10,7 @@ from typing import Final
 
 from leaderlease.client.transport import pod_directory
 from leaderlease.controller.injection.istio import outside_mesh
-from leaderlease.controller.kube.pods import lease_names
+from leaderlease.controller.kube.pods import lease_names, singleton_container
 from leaderlease.controller.kube.resource import ANNOTATION_SIDECAR, GROUP, LABEL_INJECT, SIDECAR, VOLUME_IDENTITY, Json
 from leaderlease.errors import ConfigError
 
@@ -43,7 +43,8 @@ def add_pod_directory(pod: Json, *, path: str, endpoints: tuple[str, ...], crede
     items = [{"path": name, "fieldRef": {"fieldPath": field}} for name, field in fields.items()]
     sources = [*credentials, {"downwardAPI": {"items": items}}]
     spec["volumes"] = [*(spec.get("volumes") or ()), {"name": VOLUME_IDENTITY, "projected": {"sources": sources}}]
-    for container in outside_mesh(spec):
+    program = singleton_container(spec)
+    for container in outside_mesh(spec) if program is None else [program]:
         _check(container, path)
         _configure(container, path)
 

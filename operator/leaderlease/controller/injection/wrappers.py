@@ -11,7 +11,7 @@ from typing import Final
 
 from leaderlease.controller.injection.places import container_path
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
-from leaderlease.controller.kube.pods import containers_of, lease_names
+from leaderlease.controller.kube.pods import containers_of, lease_names, singleton_container
 from leaderlease.controller.kube.resource import ANNOTATION_SIDECAR, Json
 from leaderlease.manifest.workloads import BadField, list_at
 
@@ -34,6 +34,8 @@ def check_wrappers(pod: Json, *, namespace: str, endpoints: Collection[str]) -> 
             what the pod is to get.
     """
     if not {ANNOTATION_SIDECAR, ANNOTATION_ENDPOINT}.isdisjoint(pod["metadata"].get("annotations") or ()):
+        return
+    if singleton_container(pod["spec"]) is not None:
         return
     ours = {f"{space}/{name}" for space in (namespace, *OWN_NAMESPACE) for name in lease_names(pod["metadata"])}
     for container in containers_of(pod["spec"]):

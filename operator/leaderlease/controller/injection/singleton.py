@@ -1,0 +1,153 @@
+"""Puts the program of a container whose command begins with the marker under a copy of the wrapper. Performs no I/O.
+
+The marker is not a file, so a pod that has missed injection cannot start its program beside the leader.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Final, NoReturn
+
+from leaderlease.controller.injection.places import container_path
+from leaderlease.controller.injection.singleton_probes import KINDS, wrap_probes
+from leaderlease.controller.injection.sizing import MIB, quantity
+from leaderlease.controller.kube.pods import containers_of, lease_names, singleton_container
+from leaderlease.controller.kube.resource import LABEL_INJECT, Json
+from leaderlease.conventions import singleton
+from leaderlease.conventions.singleton import DIRECTORY, MARKER
+from leaderlease.errors import ConfigError
+from leaderlease.manifest.workloads import BadField, list_at, value_at
+
+COPY: Final = "leaderlease-wrapper"
+"""The name of the init container, and of the volume that it fills."""
+VOLUME_STATE: Final = "leaderlease-wrapper-state"
+LIMIT_MIN_MIB: Final = 256
+"""Below this limit, the wrapper's share is worth a warning."""
+SHARES: Final = {"memory": "about 36Mi", "ephemeral-storage": "about 50Mi"}
+"""What the wrapper needs of the program's resources."""
+EXAMPLE: Final = f"command: [{MARKER}, /path/to/program]"
+_MARKER: Final = re.compile(rf"(?<![\w./-]){MARKER}(?![\w./-])")
+
+
+def check_markers(pod: Json) -> None:
+    """Check each container that mentions the marker.
+
+    Raises:
+        BadField: The pod cannot run as a singleton. The message names the container, and what to change.
+    """
+    spec = pod.get("spec") or {}
+    first = singleton_container(spec)
+    for container in containers_of(spec):
+        words = [str(word) for key in ("command", "args") for word in list_at(container, (key,))]
+        if container is first:
+            _check_program(pod, container, words[2:] if words[1:2] == ["--"] else words[1:])
+        elif not any(_MARKER.search(word) for word in words):
+            continue
+        elif container_path(spec, container)[1] == "initContainers":
+            _refuse(spec, container, f"an init container cannot use {MARKER}; move the program to containers")
+        elif first is not None:
+            why = f"only one container can use {MARKER}, and {first.get('name')!r} does"
+            _refuse(spec, container, f"{why}; move this program to a workload with another lease")
+        else:
+            _refuse(spec, container, f"{MARKER} must be the first word of command, as in {EXAMPLE}")
+
+
+def _check_program(pod: Json, container: Json, words: list[str]) -> None:
+    spec = pod["spec"]
+    if container["command"][0] != MARKER:
+        return  # The operator asks whether the replacement of an injected pod would be admitted.
+    if not words or not words[0] or words[0].startswith("-"):
+        _refuse(
+            spec,
+            container,
+            f"{MARKER} must be followed by the program, as in {EXAMPLE}; it replaces the entry point of the image, and "
+            "takes its own options from variables such as LEADERLEASE_ONCE_PER",
+        )
+    if (names := lease_names(pod["metadata"])) != (pod["metadata"]["labels"][LABEL_INJECT],):
+        why = f"{MARKER} holds one lease, but the pod asks for {', '.join(names) or 'none'}"
+        _refuse(spec, container, f"{why}; name one, and only in the label {LABEL_INJECT}")
+    if value_at(container, ("lifecycle", "postStart")):
+        why = "a postStart hook would also run in a standby, where its failure kills the container"
+        _refuse(spec, container, f"{why}; remove it, or move its work into a script after {MARKER}")
+
+
+def _refuse(spec: Json, container: Json, why: str) -> NoReturn:
+    raise BadField(container_path(spec, container), f"container {container.get('name')!r}: {why}")
+
+
+def about_program(container: Json) -> Iterator[str]:
+    """Yield the warnings for a singleton's container."""
+    where = f"container {container.get('name')!r}"
+    for name, share in SHARES.items():
+        limit = value_at(container, ("resources", "limits", name))
+        if 0 < (quantity(str(limit)) or 0) < LIMIT_MIN_MIB * MIB:
+            yield f"{where}: the wrapper needs {share} of the {name} limit {limit}: raise the limit by that much"
+    added, dropped = (
+        {str(one).upper().removeprefix("CAP_") for one in list_at(container, ("securityContext", "capabilities", key))}
+        for key in ("add", "drop")
+    )
+    if "SETUID" in added and dropped & {"KILL", "ALL"} and not added & {"KILL", "ALL"}:
+        yield (
+            f"{where}: if the program changes its user, the wrapper cannot stop it, and each handover kills the "
+            "container: add the capability KILL"
+        )
+    for kind in KINDS:
+        if value_at(container, (kind, "grpc")):
+            yield f"{where}: the grpc {kind} only checks that the port is open: for more, use an exec probe"
+
+
+def add_wrapper(spec: Json, container: Json, *, copier: Json) -> None:
+    """Give a singleton's container the wrapper, in place.
+
+    Args:
+        copier: The image and the security context of the init container.
+
+    Raises:
+        BadField: A probe is malformed, or the pod uses a name or a path of the wrapper.
+    """
+    _check_place(spec, container)
+    try:
+        wrap_probes(container, needs_readiness=spec.get("restartPolicy") not in ("Never", "OnFailure"))
+    except ConfigError as error:
+        _refuse(spec, container, str(error))
+    container["command"] = [*singleton.command(singleton.WRAPPER), *container["command"][1:]]
+    address = {"name": singleton.VARIABLE_ADDRESS, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}
+    container["env"] = [address, *(container.get("env") or ())]
+    container["volumeMounts"] = [
+        *(container.get("volumeMounts") or ()),
+        {"name": COPY, "mountPath": DIRECTORY, "readOnly": True},
+        {"name": VOLUME_STATE, "mountPath": f"{DIRECTORY}/{singleton.STATE}"},
+    ]
+    copier = {
+        "name": COPY,
+        "command": ["cp", "-Rf", f"{singleton.IN_IMAGE}/.", DIRECTORY],
+        **copier,
+        "resources": _resources(container),
+        "volumeMounts": [{"name": COPY, "mountPath": DIRECTORY}],
+    }
+    spec["initContainers"] = [copier, *(spec.get("initContainers") or ())]
+    spec["volumes"] = [
+        *(spec.get("volumes") or ()),
+        {"name": COPY, "emptyDir": {}},
+        {"name": VOLUME_STATE, "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
+    ]
+
+
+def _resources(container: Json) -> Json:
+    """Return the program's resources without its devices. They keep the pod's QoS class, and satisfy a LimitRange."""
+    found: Json = {}
+    for kind in ("requests", "limits"):
+        for name in ("cpu", *SHARES):
+            if (amount := value_at(container, ("resources", kind, name))) is not None:
+                found.setdefault(kind, {})[name] = amount
+    return found
+
+
+def _check_place(spec: Json, container: Json) -> None:
+    if container["command"][0] != MARKER:
+        _refuse(spec, container, f"it has the command of an injected pod, but not its volumes; write {EXAMPLE}")
+    for one in (*containers_of(spec), *(spec.get("volumes") or ())):
+        if one.get("name") in (COPY, VOLUME_STATE):
+            _refuse(spec, container, f"the wrapper needs the name {one['name']}; rename that container or volume")
+    for mount in container.get("volumeMounts") or ():
+        if f"{mount.get('mountPath')}/".startswith(f"{DIRECTORY}/"):
+            _refuse(spec, container, f"mountPath {mount['mountPath']} is reserved for the wrapper; choose another path")

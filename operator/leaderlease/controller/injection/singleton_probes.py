@@ -1,0 +1,132 @@
+"""Turns the probes and the ``preStop`` hook of a singleton into calls of its probe script. Performs no I/O.
+
+``run/singleton/probe.py`` describes the arguments. The kubelet still counts the failures and sets the pace.
+"""
+
+from collections.abc import Iterator
+from typing import Any, Final
+from urllib.parse import quote
+
+import msgspec
+
+from leaderlease.controller.kube.pods import PROBE_PERIOD_S
+from leaderlease.controller.kube.resource import Json
+from leaderlease.conventions import singleton
+from leaderlease.errors import ConfigError
+from leaderlease.manifest.workloads import value_at
+
+KINDS: Final = ("startupProbe", "livenessProbe", "readinessProbe")
+ACTIONS: Final = ("exec", "httpGet", "tcpSocket", "grpc")
+SCRIPT_START_S: Final = 2
+"""What each timeout grows by, because the script shares the container's CPU limit."""
+OWN_READINESS: Final = {"initialDelaySeconds": 1, "periodSeconds": 5}
+"""The pace for a container without a readiness probe. It gets one, so that pods that reach no node stop a rollout."""
+KUBELET_HEADERS: Final = {"User-Agent": "kube-probe/1", "Accept": "*/*"}
+
+
+class _Command(msgspec.Struct):
+    command: list[Any]
+
+
+class _Header(msgspec.Struct):
+    name: str
+    value: str = ""
+
+
+class _Address(msgspec.Struct, rename="camel"):
+    port: int | str
+    host: str | None = None
+    path: str | None = None
+    scheme: str | None = None
+    http_headers: list[_Header] | None = None
+
+
+class _Probe(msgspec.Struct, rename="camel"):
+    """A probe or a hook. As in Kubernetes, 0 selects the default."""
+
+    exec: _Command | None = None
+    http_get: _Address | None = None
+    tcp_socket: _Address | None = None
+    grpc: _Address | None = None
+    initial_delay_seconds: int | None = None
+    period_seconds: int | None = None
+    timeout_seconds: int | None = None
+    failure_threshold: int | None = None
+
+
+def wrap_probes(container: Json, *, needs_readiness: bool) -> None:
+    """Replace the probes and the hook of a container, in place.
+
+    Raises:
+        ConfigError: A probe is malformed, or names a port that the container does not have.
+    """
+    probes = {kind: _read(container[kind], kind) for kind in KINDS if container.get(kind)}
+    timeouts = {kind: probe.timeout_seconds or 1 for kind, probe in probes.items()}
+    checks = {kind: _check(container, probe, kind, timeouts[kind]) for kind, probe in probes.items()}
+    once = ["once", *checks["startupProbe"]] if "startupProbe" in probes else []
+
+    if "readinessProbe" in probes or needs_readiness:
+        timeout_s = timeouts.get("readinessProbe") or timeouts.get("startupProbe", 1)
+        words = ["readiness", *checks.get("readinessProbe", once)]
+        container["readinessProbe"] = _call(container.get("readinessProbe") or OWN_READINESS, words, timeout_s)
+
+    liveness = _delayed(probes["livenessProbe"], checks["livenessProbe"]) if "livenessProbe" in probes else once
+    pace = container.get("livenessProbe") or {}
+    original = container.pop("startupProbe", None)
+    if startup := probes.get("startupProbe"):
+        tries = (startup.failure_threshold or 3) * (startup.period_seconds or PROBE_PERIOD_S)
+        first = _delayed(startup, once)
+        liveness = ["startup", str((startup.initial_delay_seconds or 0) + tries), str(len(first)), *first, *liveness]
+        # A startup probe often has a period of 1 s, which would now apply for as long as the pod runs.
+        pace = pace or {key: value for key, value in original.items() if key == "terminationGracePeriodSeconds"}
+    if liveness:
+        timeout_s = max(timeouts.get("livenessProbe", 1), timeouts.get("startupProbe", 1))
+        container["livenessProbe"] = _call(pace, ["liveness", *liveness], timeout_s)
+
+    hook = value_at(container, ("lifecycle", "preStop"))
+    if value_at(hook, ("exec",)) or value_at(hook, ("httpGet",)):
+        words = ["preStop", *_check(container, _read(hook, "preStop"), "preStop", 0)]
+        container["lifecycle"] = {**container["lifecycle"], "preStop": _call({}, words, None)}
+
+
+def _read(probe: Any, kind: str) -> _Probe:
+    try:
+        return msgspec.convert(probe, _Probe)
+    except msgspec.ValidationError as error:
+        raise ConfigError(f"{kind}: {error}") from error
+
+
+def _call(original: Json, words: list[Any], timeout_s: int | None) -> Json:
+    kept = {key: value for key, value in original.items() if key not in ACTIONS}
+    timeout = {} if timeout_s is None else {"timeoutSeconds": timeout_s + SCRIPT_START_S}
+    return {"exec": {"command": [*singleton.command(singleton.PROBE), *words]}, **kept, **timeout}
+
+
+def _delayed(probe: _Probe, check: list[Any]) -> list[Any]:
+    return ["after", str(probe.initial_delay_seconds), *check] if probe.initial_delay_seconds else check
+
+
+def _check(container: Json, probe: _Probe, kind: str, timeout_s: int) -> list[Any]:
+    if probe.exec is not None and probe.exec.command:
+        return ["exec", str(timeout_s), *probe.exec.command]
+    if (address := probe.http_get or probe.tcp_socket or probe.grpc) is None:
+        raise ConfigError(f"{kind}: it has no action; give it an exec command, httpGet, tcpSocket or grpc")
+    ports = {one["name"]: one["containerPort"] for one in container.get("ports") or () if one.get("name")}
+    if isinstance(address.port, str) and address.port not in ports:
+        raise ConfigError(
+            f"{kind}: the container has no port named {address.port!r}; use a number, or one of its names: "
+            f"{', '.join(ports) or 'none'}"
+        )
+    place = [str(timeout_s), address.host or "", str(ports.get(address.port, address.port))]
+    words = ["tcp", *place] if probe.http_get is None else [(address.scheme or "http").lower(), *place, *_get(address)]
+    # The kubelet expands $(NAME) in the command of a probe, but not in a network action, nor in a hook.
+    return words if kind == "preStop" else [word.replace("$", "$$") for word in words]
+
+
+def _get(address: _Address) -> Iterator[str]:
+    """Yield the target and the headers of the kubelet's request. An empty value removes one of its own headers."""
+    yield quote("/" + (address.path or "").partition("#")[0].removeprefix("/"), safe="%/?:@!$&'()*+,;=[]")
+    own = address.http_headers or []
+    names = {header.name.lower() for header in own}
+    yield from (f"{name}: {value}" for name, value in KUBELET_HEADERS.items() if name.lower() not in names)
+    yield from (f"{one.name}: {one.value}" for one in own if one.value or one.name.title() not in KUBELET_HEADERS)

@@ -1,0 +1,1 @@
+"""What ``leaderlease run`` needs in an image that has nothing of ours: a copy of itself, and the program's probes."""

@@ -1,0 +1,61 @@
+"""The files through which the wrapper tells the probes whether the program runs.
+
+They outlive a restart of the container, so the wrapper replaces its line before anything else. Only probes read them:
+they never decide who holds the lease.
+"""
+
+import os
+import time
+
+from leaderlease.conventions.singleton import STATE
+
+TYPE_CHECKING = False  # Every probe imports this module.
+if TYPE_CHECKING:
+    from typing import Final
+
+STARTING: Final = "starting"
+STANDBY: Final = "standby"
+"""The wrapper has reached a node, and the program does not run."""
+LEADER: Final = "leader"
+"""Followed by the time of the program's start, in seconds of ``CLOCK_BOOTTIME``."""
+
+
+class State:
+    """The state of the copy that has the file ``script``."""
+
+    def __init__(self, script: str) -> None:
+        self._directory = f"{script.rpartition('/')[0]}/{STATE}"
+
+    def report(self, role: str) -> None:
+        """Publish the wrapper's role.
+
+        Raises:
+            OSError: The volume is full.
+        """
+        self._write("wrapper", f"{role} {time.clock_gettime(time.CLOCK_BOOTTIME)}" if role == LEADER else role)
+
+    def read(self) -> tuple[str, str]:
+        """Return the wrapper's role, and for a leader the time of the program's start."""
+        role, _, start = (self._read("wrapper") or STARTING).partition(" ")
+        return role, start
+
+    def has_started(self, start: str) -> bool:
+        """Return whether the program that was started at this time has passed its startup probe."""
+        return self._read("started") == start
+
+    def set_started(self, start: str) -> None:
+        """Record that the program that was started at this time has passed its startup probe."""
+        self._write("started", start)
+
+    def _read(self, name: str) -> str:
+        try:
+            with open(f"{self._directory}/{name}", "rb") as file:
+                return file.read().decode().strip()
+        except FileNotFoundError:
+            return ""
+
+    def _write(self, name: str, line: str) -> None:
+        temporary = f"{self._directory}/.{name}.{os.getpid()}"
+        with open(temporary, "wb") as file:
+            file.write(f"{line}\n".encode())
+        os.replace(temporary, f"{self._directory}/{name}")

@@ -1,0 +1,307 @@
+"""The copy of the wrapper, and the probes that injection writes for it. ``tests/e2e`` has the kubelet."""
+
+import os
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trustme
+
+from leaderlease.conventions import singleton
+from leaderlease.run.singleton.state import LEADER, STANDBY, STARTING
+from support.durations import LONG_LEASE
+from support.refusals import names
+from support.singletons import ADDRESS, Container
+from support.waiting import until
+from support.wrappers import Runs, end, is_alive, next_line
+
+type Make = Callable[..., Container]
+FAILS = {"exec": {"command": ["false"]}}
+FIPS = """openssl_conf = init
+config_diagnostics = 1
+[init]
+providers = providers
+alg_section = algorithms
+[providers]
+fips = fips
+[fips]
+activate = 1
+[algorithms]
+default_properties = fips=yes
+"""
+
+
+@pytest.fixture
+def container(wrapper_copy: Path, tmp_path: Path) -> Make:
+    numbers = iter(range(10))
+    return lambda *program, **fields: Container(wrapper_copy, tmp_path / f"pod-{next(numbers)}", *program, **fields)
+
+
+def leader(container: Make, **fields: Any) -> Container:
+    made = container(**fields)
+    made.state.report(LEADER)
+    return made
+
+
+def age(made: Container, seconds: float) -> None:
+    """Pretend that the program was started this long ago."""
+    made.state._write("wrapper", f"{LEADER} {time.clock_gettime(time.CLOCK_BOOTTIME) - seconds}")
+
+
+def exists(path: Path) -> dict[str, Any]:
+    return {"exec": {"command": ["test", "-e", str(path)]}}
+
+
+def start(runs: Runs, made: Container, *before: str, **variables: str) -> subprocess.Popen[str]:
+    made.environment |= {
+        "LEADERLEASE_ENDPOINTS": ",".join(runs.quorum.endpoints),
+        "LEADERLEASE_LEASE": runs.lease,
+        "LEADERLEASE_DURATION": LONG_LEASE,
+        **variables,
+    }
+    words = [*before, *made.words(made.spec["command"])]
+    process = subprocess.Popen(words, env=made.environment, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    runs.processes.append(process)
+    return process
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.server.requests.append((self.path, dict(self.headers)))
+        path, _, location = self.path.partition("?to=")
+        self.send_response_only(103)
+        self.end_headers()
+        self.send_response(int(path[1:]) if path[1:].isdigit() else 200)
+        if location:
+            self.send_header("Location", self.path if location == "self" else location)
+        self.end_headers()
+
+    def log_message(self, *_arguments: object) -> None:
+        pass
+
+
+@pytest.fixture
+def serve() -> Iterator[Callable[..., Any]]:
+    servers = []
+
+    def started(*, is_tls: bool = False, host: str = ADDRESS) -> ThreadingHTTPServer:
+        server = ThreadingHTTPServer((host, 0), Handler)
+        server.requests = []
+        if is_tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            trustme.CA().issue_cert("another.example").configure_cert(context)
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=partial(server.serve_forever, 0.01), daemon=True).start()
+        servers.append(server)
+        return server
+
+    yield started
+    for server in servers:
+        server.shutdown()
+        server.server_close()
+
+
+def test_probes_follow_an_election_and_a_handover(runs: Runs, container: Make) -> None:
+    pods = [container("sh", "-c", "echo up; exec sleep 600", livenessProbe=FAILS, readinessProbe=FAILS) for _ in "ab"]
+    assert next_line(start(runs, pods[0], LEADERLEASE_IDENTITY="a")) == "up"
+    second = start(runs, pods[1], LEADERLEASE_IDENTITY="b")
+    until("the standby is ready", lambda: not pods[1].probe("readiness"))
+    assert [bool(pod.probe("liveness")) for pod in pods] == [True, False]
+
+    until("it is a candidate", lambda: "b" in runs.ask(lambda client: client.get(runs.lease)).candidates)
+    runs.ask(lambda client: client.step_down(runs.lease, "b"))
+    assert next_line(second) == "up"
+    assert [bool(pod.probe("liveness")) for pod in pods] == [False, True]
+    assert [bool(pod.probe("readiness")) for pod in pods] == [False, True]
+
+
+def test_wrapper_that_reaches_no_node_is_alive_but_not_ready_whatever_its_container_was_before(
+    runs: Runs, container: Make
+) -> None:
+    made = leader(container, livenessProbe=FAILS)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        process = start(runs, made, LEADERLEASE_ENDPOINTS=f"127.0.0.1:{closed.getsockname()[1]}")
+        names(process.stderr.readline(), "keeps trying")
+    assert made.probe("liveness") == ""
+    names(made.probe("readiness"), "not reached a node")
+    process.send_signal(signal.SIGTERM)
+    assert end(process)[0] == 128 + signal.SIGTERM
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        {},
+        {"LC_CTYPE": "C", "OPENSSL_CONF": "/own.cnf", "GLIBC_TUNABLES": "glibc.malloc.check=0:glibc.malloc.perturb=0"},
+    ],
+)
+def test_program_and_probes_get_the_environment_of_the_container(
+    runs: Runs, container: Make, more: dict[str, str], tmp_path: Path
+) -> None:
+    made = container("env", livenessProbe={"exec": {"command": ["cp", "/proc/self/environ", str(tmp_path / "env")]}})
+    code, out, _ = end(start(runs, made, PYTHONHOME="/nowhere", PYTHONPATH="/nowhere", **more))
+    seen = dict(line.split("=", 1) for line in out.splitlines() if not line.startswith("LEASE_"))
+    assert (code, seen) == (0, made.environment)
+
+    made.state.report(LEADER)
+    assert made.probe("liveness") == ""
+    assert {entry.partition("=")[0] for entry in (tmp_path / "env").read_text().split("\0")} >= made.environment.keys()
+    assert ("LC_CTYPE" in (tmp_path / "env").read_text()) == bool(more)
+
+
+def test_job_runs_once_per_tick_as_process_1_of_an_empty_image(runs: Runs, wrapper_copy: Path, tmp_path: Path) -> None:
+    """The image has only settings that our libraries cannot obey, and a zone file that is not one."""
+    runs.declare()
+    root = tmp_path / "root"
+    for folder in ("leaderlease", "proc", "dev", "etc", "usr/share/zoneinfo/Asia"):
+        (root / folder).mkdir(parents=True)
+    (root / "etc/hosts").write_text("127.0.0.1 nodes\n")
+    (root / "etc/nsswitch.conf").write_text("hosts: mymachines [UNAVAIL=return] files\n")
+    (root / "usr/share/zoneinfo/Asia/Kathmandu").write_text("outdated")
+    mounts = (
+        f"mount --bind -o ro {wrapper_copy} leaderlease && mount -t tmpfs state leaderlease/{singleton.STATE} && "
+        'mount -t proc proc proc && mount --rbind /dev dev && exec "$0" . "$@"'
+    )
+    as_root = [] if os.geteuid() == 0 else ["--map-root-user"]
+    alone = ["unshare", *as_root, "--mount", "--pid", "--fork", "--kill-child", "sh", "-c", mounts, "/usr/sbin/chroot"]
+    program = [*singleton.command("")[:-1], "-c", "import os; print(os.environ['LEASE_PERIOD'])"]
+    environment = {
+        "PATH": os.defpath,
+        "LEADERLEASE_ENDPOINTS": ",".join(one.replace("127.0.0.1", "nodes") for one in runs.quorum.endpoints),
+        "LEADERLEASE_LEASE": runs.lease,
+        "LEADERLEASE_ONCE_PER": "0 0 1 1 *",
+        "LEADERLEASE_TIMEZONE": "Asia/Kathmandu",
+    }
+    words = [*alone, *singleton.command(singleton.WRAPPER), "--", *program]
+    call = partial(subprocess.run, words, cwd=root, env=environment, capture_output=True, text=True, timeout=60)
+    first, second = call(), call()
+    assert (first.returncode, second.returncode, second.stdout) == (0, 0, ""), first.stderr + second.stderr
+    assert time.gmtime(int(first.stdout))[1:5] == (12, 31, 18, 15)
+
+
+def test_bad_variable_is_named(runs: Runs, container: Make) -> None:
+    code, _, err = end(start(runs, container(), LEADERLEASE_WAIT="soon"))
+    assert code == 2
+    names(err, "LEADERLEASE_WAIT", "soon")
+
+
+def test_openssl_configuration_of_the_image_is_ignored(
+    runs: Runs, container: Make, serve: Callable[..., Any], tmp_path: Path
+) -> None:
+    (tmp_path / "openssl.cnf").write_text(FIPS)
+    fips = {"OPENSSL_CONF": str(tmp_path / "openssl.cnf")}
+    use = [sys.executable, "-c", "import ssl; ssl.create_default_context()"]
+    assert subprocess.run(use, env=fips, capture_output=True, check=False).returncode, "the file has no effect"
+
+    made = container(livenessProbe={"httpGet": {"port": serve(is_tls=True).server_port, "scheme": "HTTPS"}})
+    assert end(start(runs, made, **fips))[0] == 0
+    made.state.report(LEADER)
+    assert made.probe("liveness") == ""
+
+
+@pytest.mark.parametrize("role", [STARTING, STANDBY, LEADER])
+def test_hook_runs_only_beside_the_program(container: Make, tmp_path: Path, role: str) -> None:
+    made = container(lifecycle={"preStop": {"exec": {"command": ["touch", str(tmp_path / "stopped")]}}})
+    made.state.report(role)
+    assert made.probe("preStop") == ""
+    assert (tmp_path / "stopped").exists() == (role == LEADER)
+
+
+def test_initial_delay_counts_from_each_election(container: Make) -> None:
+    made = container(livenessProbe=FAILS | {"initialDelaySeconds": 600})
+    age(made, 601)
+    names(made.probe("liveness"), "false", "exited with 1")
+    made.state.report(LEADER)
+    assert made.probe("liveness") == ""
+
+
+def test_liveness_waits_for_the_startup_probe_after_each_election(container: Make, tmp_path: Path) -> None:
+    startup = exists(tmp_path / "up") | {"periodSeconds": 10, "failureThreshold": 50, "initialDelaySeconds": 100}
+    made = container(startupProbe=startup, livenessProbe=FAILS)
+    age(made, 500)
+    assert [made.probe("liveness") for _ in range(2)] == ["", ""]
+    (tmp_path / "up").touch()
+    assert [bool(made.probe("liveness")) for _ in range(2)] == [False, True]
+
+    made.state.report(LEADER)
+    assert [made.probe("liveness") for _ in range(2)] == ["", ""], "the startup probe has its own initial delay"
+    (tmp_path / "up").unlink()
+    age(made, 601)
+    names(made.probe("liveness"), "false")
+
+
+def test_startup_probe_alone_still_delays_readiness_and_restarts_a_program_that_never_starts(
+    container: Make, tmp_path: Path
+) -> None:
+    made = leader(container, startupProbe=exists(tmp_path / "up") | {"failureThreshold": 60})
+    assert [bool(made.probe(kind)) for kind in ("liveness", "readiness")] == [False, True]
+    age(made, 601)
+    assert made.probe("liveness")
+    (tmp_path / "up").touch()
+    assert made.probe("readiness") == ""
+    (tmp_path / "up").unlink()
+    assert [made.probe(kind) for kind in ("liveness", "readiness")] == ["", ""]
+
+
+def test_startup_probe_that_hangs_is_killed_and_does_not_fail_liveness(container: Make, tmp_path: Path) -> None:
+    hangs = {"exec": {"command": ["sh", "-c", f"sleep 600 & echo $! > {tmp_path}/pid; wait"]}, "failureThreshold": 60}
+    made = leader(container, startupProbe=hangs)
+    assert made.probe("liveness") == ""
+    names(made.probe("readiness"), "timed out after 1 s")
+    if (tmp_path / "pid").exists() and (pid := (tmp_path / "pid").read_text()):
+        until("its child has ended", lambda: not is_alive(int(pid)))
+
+
+def test_missing_command_fails(container: Make) -> None:
+    names(leader(container, livenessProbe={"exec": {"command": ["redis-clx"]}}).probe("liveness"), "redis-clx")
+
+
+@pytest.mark.parametrize(
+    ("path", "failure"),
+    [
+        ("/204", ""),
+        ("/304", ""),
+        ("/400", "400"),
+        ("/503", "503"),
+        ("/302?to=/200", ""),
+        ("/302?to=/503", "503"),
+        ("/302?to=http://127.0.0.3:1/", ""),
+        ("/302?to=self", "redirects"),
+    ],
+)
+def test_http_probe_decides_like_the_kubelet(
+    container: Make, serve: Callable[..., Any], path: str, failure: str
+) -> None:
+    probe = {"httpGet": {"port": "web", "path": path}, "timeoutSeconds": 30}
+    made = leader(container, ports=[{"name": "web", "containerPort": serve().server_port}], readinessProbe=probe)
+    found = made.probe("readiness")
+    assert failure in found if failure else found == ""
+
+
+def test_http_probe_sends_the_request_of_the_kubelet(container: Make, serve: Callable[..., Any]) -> None:
+    server = serve(host="127.0.0.1")
+    headers = [{"name": "host", "value": "shop"}, {"name": "X-Key", "value": "a$$b"}, {"name": "Accept", "value": ""}]
+    get = {"host": "localhost", "port": server.server_port, "path": "ü b?x=%20", "httpHeaders": headers}
+    assert leader(container, livenessProbe={"httpGet": get, "timeoutSeconds": 30}).probe("liveness") == ""
+    sent = {"User-Agent": "kube-probe/1", "host": "shop", "X-Key": "a$$b", "Connection": "close"}
+    assert server.requests == [("/%C3%BC%20b?x=%20", sent)]
+
+
+def test_port_that_accepts_but_never_answers_passes_only_a_tcp_probe(container: Make) -> None:
+    with socket.create_server((ADDRESS, 0)) as silent:
+        place = {"port": silent.getsockname()[1]}
+        tcp = leader(container, livenessProbe={"tcpSocket": place, "timeoutSeconds": 30})
+        assert tcp.probe("liveness") == ""
+        names(leader(container, livenessProbe={"httpGet": place}).probe("liveness"), "timed out after 1 s")
+    names(tcp.probe("liveness"), str(place["port"]), "refused")
