@@ -7,10 +7,16 @@ import re
 import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 from urllib.parse import quote
 
+from leaderlease.cli.announced import Directory
+from leaderlease.cli.connection import Connection
+from leaderlease.cli.ui import serve_page
+from leaderlease.cli.why import explain_lease
+from leaderlease.ui.table import FirstStep
 from support.program import Program
 from support.waiting import PATIENCE_S, until
 
@@ -125,3 +131,14 @@ class Tab:
         except AssertionError as error:
             error.add_note(f"last state: {self.state}\n{self._ui.tail()}")
             raise
+
+
+async def serve(connection: Connection, port: int, prefix: str = "") -> None:
+    """Serve the page in this process."""
+    await serve_page(
+        Directory(connection),
+        listen=("127.0.0.1", port),
+        explain=partial(explain_lease, connection),
+        first_step=partial(FirstStep, "", ""),
+        prefix=prefix,
+    )

@@ -1,16 +1,17 @@
-"""Queries the state of every endpoint, including nodes that are waiting to join a quorum or have stopped voting."""
+"""Asks all endpoints at once, including nodes that are waiting to join a quorum or have stopped voting."""
 
 import asyncio
 import time
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any, Final
 
-import msgspec
+from msgspec.structs import replace
 
 from leaderlease.cli.connection import Connection
+from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError
 from leaderlease.net.reasons import reason_at
-from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.session.handshake import TOO_OLD
 from leaderlease.wire.standing import Standing
 
@@ -18,51 +19,55 @@ LATE_S: Final = 0.8
 """How much longer a node may take to report its state if the others have a majority, unless ``--timeout`` is set."""
 
 
-class Seen(msgspec.Struct, frozen=True):
-    """The results of querying one endpoint.
+async def ask_each[T](
+    connection: Connection,
+    question: Callable[[Connection, str], Coroutine[Any, Any, T]],
+    *,
+    patience_s: float,
+    after: asyncio.Event | None = None,
+) -> dict[str, T]:
+    """Ask all endpoints concurrently, and return the answers in their order. The first exception ends all questions.
 
-    Attributes:
-        status: The node's full status. Available only if the node is serving clients.
-        standing: The node's lifecycle state, such as voting or waiting. Available from any node that responds.
-        failure: The error message if the status query failed.
-        is_too_old: Whether the node runs a release with which this one does not work.
+    Args:
+        patience_s: How long to wait. An endpoint that has not answered by then is left out.
+        after: If given, that time counts only from this event.
     """
 
-    endpoint: str
-    status: NodeStatus | None = None
-    standing: Standing | None = None
-    round_trip_ms: float | None = None
-    failure: str = ""
-    is_too_old: bool = False
+    async def be_patient() -> None:
+        if after is not None:
+            await after.wait()
+        await asyncio.sleep(patience_s)
 
-    @property
-    def reason(self) -> str:
-        """The problem reported by the node, falling back to the query error. Empty if there is neither."""
-        return (self.standing.reason if self.standing is not None else "") or self.failure
-
-
-async def survey(connection: Connection) -> list[Seen]:
-    """Query all endpoints concurrently, and return the results in endpoint order."""
-    endpoints = connection.endpoints
-    standings = [asyncio.create_task(ask_state(connection, one, connection.timeout_s)) for one in endpoints]
+    tasks = {endpoint: asyncio.create_task(question(connection, endpoint)) for endpoint in connection.endpoints}
+    waits: list[asyncio.Future[Any]] = [asyncio.gather(*tasks.values()), asyncio.create_task(be_patient())]
     try:
-        answers = await asyncio.gather(*(_ask_status(connection, endpoint) for endpoint in endpoints))
-        has_majority = any(one.status is not None and one.status.is_quorum_available for one in answers)
-        await asyncio.wait(standings, timeout=LATE_S if has_majority and connection.is_timeout_default else None)
-        states = [task.result() if task.done() else Seen(one) for one, task in zip(endpoints, standings, strict=True)]
-        return [
-            msgspec.structs.replace(one, standing=state.standing, is_too_old=state.is_too_old)
-            for one, state in zip(answers, states, strict=True)
-        ]
+        await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        return {endpoint: task.result() for endpoint, task in tasks.items() if task.done()}
     finally:
-        await stop_asking(standings)
+        for one in (*tasks.values(), *waits):
+            one.cancel()
+        await asyncio.gather(*tasks.values(), *waits, return_exceptions=True)
 
 
-async def stop_asking(questions: Sequence[asyncio.Task[object]]) -> list[object]:
-    """Cancel the questions that nodes have not answered yet, and return the result or the exception of each one."""
-    for question in questions:
-        question.cancel()
-    return await asyncio.gather(*questions, return_exceptions=True)
+async def survey(connection: Connection) -> list[NodeFacts]:
+    """Return the status and the lifecycle state of the node at each endpoint, in order."""
+    is_enough = asyncio.Event()
+
+    async def ask_statuses() -> list[NodeFacts]:
+        answers = await asyncio.gather(*map(partial(ask_status, connection), connection.endpoints))
+        if connection.is_timeout_default and any(one.status and one.status.is_quorum_available for one in answers):
+            is_enough.set()
+        return answers
+
+    states, answers = await asyncio.gather(
+        ask_each(connection, ask_state, patience_s=LATE_S, after=is_enough), ask_statuses()
+    )
+    return [with_state(one, states.get(one.endpoint, one)) for one in answers]
+
+
+def with_state(answer: NodeFacts, state: NodeFacts) -> NodeFacts:
+    """Add the result of ``ask_state`` to an answer."""
+    return replace(answer, standing=state.standing, is_too_old=state.is_too_old)
 
 
 async def ask_standings(connection: Connection, timeout_s: float) -> list[Standing | None]:
@@ -71,19 +76,20 @@ async def ask_standings(connection: Connection, timeout_s: float) -> list[Standi
     return [one.standing for one in states]
 
 
-async def ask_state(connection: Connection, endpoint: str, timeout_s: float) -> Seen:
+async def ask_state(connection: Connection, endpoint: str, timeout_s: float | None = None) -> NodeFacts:
     """Return only the node's lifecycle state, or that its release is too old to tell it."""
     try:
-        return Seen(endpoint, standing=await connection.standing(endpoint, timeout_s))
+        return NodeFacts(endpoint, standing=await connection.standing(endpoint, timeout_s or connection.timeout_s))
     except LeaderLeaseError as error:
-        return Seen(endpoint, is_too_old=isinstance(error, ConnectionFailed) and error.cause == TOO_OLD)
+        return NodeFacts(endpoint, is_too_old=isinstance(error, ConnectionFailed) and error.cause == TOO_OLD)
 
 
-async def _ask_status(connection: Connection, endpoint: str) -> Seen:
+async def ask_status(connection: Connection, endpoint: str) -> NodeFacts:
+    """Return only the node's status, or why it has given none."""
     try:
         async with connection.connected([endpoint]) as client:
             began_s = time.perf_counter()
             status = await client.status()
-            return Seen(endpoint, status, round_trip_ms=round((time.perf_counter() - began_s) * 1000, 3))
+            return NodeFacts(endpoint, status, round_trip_ms=round((time.perf_counter() - began_s) * 1000, 3))
     except LeaderLeaseError as error:
-        return Seen(endpoint, failure=reason_at(endpoint, error))
+        return NodeFacts(endpoint, failure=reason_at(endpoint, error))

@@ -13,12 +13,12 @@ from leaderlease.wire.standing import Standing
 
 
 class NodeFacts(msgspec.Struct, frozen=True):
-    """The answers of one node.
+    """The answers of the node at one endpoint.
 
     Attributes:
         status: None unless the node serves clients.
-        standing: None unless the node answers. It is needed only if no node has read the lease.
-        failure: Why the node could not read the lease.
+        standing: None unless the node answers. That for a client with a token may have only a reason and a cause.
+        failure: Why the node has given no status, or could not read the lease.
         is_too_old: Whether the node runs a release with which this one does not work.
     """
 
@@ -27,6 +27,12 @@ class NodeFacts(msgspec.Struct, frozen=True):
     standing: Standing | None = None
     failure: str = ""
     is_too_old: bool = False
+    round_trip_ms: float | None = None
+
+    @property
+    def reason(self) -> str:
+        """The problem that the node reports, or else the failure. Empty if there is neither."""
+        return (self.standing.reason if self.standing is not None else "") or self.failure
 
 
 class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):

@@ -7,6 +7,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Final
 
 from leaderlease.client.sdk import Client
+from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.net.reasons import reason_at
 from leaderlease.wire.session import NodeStatus
@@ -42,7 +43,7 @@ class Probe:
         self.endpoint = endpoint
         self.client: Client | None = None
         self.last: NodeStatus | None = None
-        self.reported: Standing | None = None
+        self.reported = NodeFacts(endpoint)
         self.round_trip_ms = 0.0
         self.steady_since_s = 0.0
         self.is_tried = False
@@ -67,13 +68,22 @@ class Probe:
     @property
     def standing(self) -> Standing | None:
         """The node's lifecycle state, unless the status, which is more recent, contradicts it."""
-        is_voting = self.reported is not None and self.reported.state == VOTING
-        return self.reported if is_voting == (self.status is not None) else None
+        standing = self.reported.standing
+        is_voting = standing is not None and standing.state == VOTING
+        return standing if is_voting == (self.status is not None) else None
 
     @property
-    def failure(self) -> str:
-        """Why there is no status. Empty if there is one."""
-        return "" if self.status is not None else self._failure or "it does not answer"
+    def answer(self) -> NodeFacts:
+        """What the node says now, as ``leaderlease status`` would get it."""
+        status = self.status
+        return NodeFacts(
+            endpoint=self.endpoint,
+            status=status,
+            standing=self.standing,
+            failure="" if status is not None else self._failure or "it does not answer",
+            is_too_old=status is None and self.reported.is_too_old,
+            round_trip_ms=self.round_trip_ms,
+        )
 
     @property
     def has_majority(self) -> bool:

@@ -68,6 +68,13 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     jobs: JobCounts | None = None
 
 
+class FirstStep(msgspec.Struct, frozen=True):
+    """What the page advises while there is no lease."""
+
+    advice: str
+    command: str
+
+
 class Batch(msgspec.Struct, frozen=True):
     """The changes after a cursor.
 

@@ -14,7 +14,6 @@ import trustme
 import yaml
 
 import leaderlease
-from leaderlease.cli.status import join
 from leaderlease.client.core import greeting
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
@@ -107,26 +106,6 @@ def test_status_says_why_a_member_that_it_has_not_asked_is_unreachable(cli: Cli,
         quorum.kill(quorum.nodes[2])
         note = "node-2: no node that has answered reaches it"
         until("the note appears", lambda: note in cli("status", "--endpoints", quorum.endpoints[0]).out.splitlines())
-
-
-def test_status_shows_unreachable_member_in_a_single_row() -> None:
-    """An unreachable endpoint and a missing peer are merged when they refer to the same member."""
-    peer = {
-        "name": "node-2",
-        "member": "m",
-        "seen_by": [],
-        "missed_by": ["node-0"],
-        "endpoint": "",
-        "is_reachable": False,
-    }
-    silent = {"endpoint": "10.0.0.3:7400", "is_reachable": False, "name": ""}
-    [row] = join([{**silent}], [peer])
-    assert (row["endpoint"], row["name"], row["member"]) == ("10.0.0.3:7400", "node-2", "m")
-    other = {**peer, "name": "node-1", "member": "n"}
-    rows = join([{**silent, "endpoint": "node-1.nodes.svc:7400"}, {**silent}], [peer, other])
-    assert [(row["endpoint"], row["name"]) for row in rows] == [
-        *(("node-1.nodes.svc:7400", "node-1"), ("10.0.0.3:7400", ""), ("", "node-2"))
-    ]
 
 
 def test_status_and_other_commands_exit_75_without_a_majority(cli: Cli, tmp_path: Path) -> None:

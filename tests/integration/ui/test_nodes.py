@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import signal
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,8 +11,6 @@ import trustme
 
 from leaderlease import blocking
 from leaderlease.cli.connection import Connection
-from leaderlease.cli.ui import serve_page
-from leaderlease.cli.why import explain_lease
 from leaderlease.load.members import write_released
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.paxos.unloaded import VACANT_KEPT
@@ -22,7 +19,7 @@ from leaderlease.ui.feed import TableFeed
 from leaderlease.ui.table import Table
 from support.certificates import issue_files
 from support.program import free_ports
-from support.ui import Tab, Ui
+from support.ui import Tab, Ui, serve
 from support.waiting import PATIENCE_S, until, until_answer, until_async
 
 
@@ -41,7 +38,7 @@ def test_member_at_a_wrong_endpoint_is_not_shown_as_unreachable(quorum: LocalQuo
         tab = Tab(ui)
         expected = {"node-0": "reachable", "node-1": "reachable", "node-2": "seen by peers"}
         tab.until("live", lambda: states(tab) == expected)
-        assert "other members reach it" in tab.state["nodes"][2]["reason"]
+        assert "other members reach node-2" in tab.state["nodes"][2]["reason"]
 
 
 def test_lease_is_listed_from_its_declaration_to_its_release(ui: Ui, client: blocking.Client) -> None:
@@ -115,13 +112,10 @@ async def test_prefix_limits_the_list_and_sessions_do_not_depend_on_tabs(
         connection = Connection(tuple(quorum.endpoints), None, PATIENCE_S)
         ui = Ui(tmp_path, [])
         ui.port = free_ports(1)[0]
-        explain = partial(explain_lease, connection)
         async with connection.connected() as client:
             for name in ("shop/billing", "bank/vault"):
                 await client.declare(name)
-            serving = asyncio.create_task(
-                serve_page(connection, listen=("127.0.0.1", ui.port), explain=explain, prefix="shop/")
-            )
+            serving = asyncio.create_task(serve(connection, ui.port, "shop/"))
             await until_async(lambda: ui.url in capsys.readouterr().out)
             assert (await client.status()).sessions == 1
             for _ in range(2):
@@ -233,7 +227,7 @@ def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-def test_learner_is_shown_until_it_is_a_member(tmp_path: Path) -> None:
+def test_node_is_shown_as_a_learner_then_as_a_member_until_it_is_removed(tmp_path: Path) -> None:
     with (
         LocalQuorum(tmp_path, 1) as quorum,
         Ui(tmp_path, quorum.endpoints) as ui,
@@ -244,8 +238,10 @@ def test_learner_is_shown_until_it_is_a_member(tmp_path: Path) -> None:
         tab = Tab(ui)
         tab.until("live", lambda: [(one["name"], one["percent"]) for one in tab.state["learners"]] == [("node-1", 100)])
         client.quorum.add("node-1")
-        tab.until("live", lambda: not tab.state["learners"] and states(tab).get("node-1") == "seen by peers")
+        tab.until("live", lambda: not tab.state["learners"] and states(tab).get("node-1") == "reachable")
         assert tab.state["nodes"][0]["figures"]["epoch"] == 2
+        client.quorum.remove("node-1")
+        tab.until("live", lambda: states(tab) == {"node-0": "reachable"})
 
 
 @pytest.mark.slow

@@ -12,11 +12,11 @@ from click.testing import CliRunner
 
 from leaderlease.cli import root
 from leaderlease.cli.connection import Connection
-from leaderlease.cli.ui import PORT_DEFAULT, serve_page
-from leaderlease.cli.why import explain_lease
+from leaderlease.cli.ui import PORT_DEFAULT
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, Json
 from leaderlease.errors import LeaderLeaseError
 from support.staged.shop import ENDPOINTS, NAMESPACE, Shop
+from support.ui import serve
 
 TIMEOUT_S = 5.0
 
@@ -72,8 +72,7 @@ class Page:
 def page(shop: Shop) -> Iterator[Page]:
     """Run ``leaderlease ui``, and keep a tab open for long enough that it has loaded."""
     connection = Connection(ENDPOINTS, shop.tls, TIMEOUT_S)
-    explain = partial(explain_lease, connection)
-    serving = shop.laptop.start(serve_page(connection, listen=("127.0.0.1", PORT_DEFAULT), explain=explain))
+    serving = shop.laptop.start(serve(connection, PORT_DEFAULT))
     tab = Page(shop)
     for _ in range(round(TIMEOUT_S)):
         shop.wait(1)

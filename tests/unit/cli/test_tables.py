@@ -5,13 +5,18 @@ import time
 from collections.abc import Callable
 
 import pytest
+from msgspec.structs import replace
 from rich.cells import cell_len
 
 from leaderlease.cli import inspect, leases, quorum, status
 from leaderlease.cli.output import Table, show_table
+from leaderlease.diagnosis.facts import NodeFacts
+from leaderlease.diagnosis.members import MemberRow
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo
 from leaderlease.wire.session.members import MemberInfo, Members
+from leaderlease.wire.standing import Standing
+from unit.cli.test_findings import founded, voter
 
 PODS = tuple(f"billing-worker-7d9f8c6b5d-x2k4{number}" for number in range(3))
 NODE = "leaderlease-node-0"
@@ -28,13 +33,15 @@ def lease_table(name: str = "production/billing", holder: str = PODS[0]) -> Tabl
     return leases._table([LeaseInfo(name, "held", Holder(holder, "", ""), TERM, 3_000, 2_000, now_ms, PODS[1:])])
 
 
-def serving_node(name: str, endpoint: str, **fields: object) -> dict[str, object]:
-    node = {"is_reachable": True, "name": name, "endpoint": endpoint, "is_disk_stalled": False, "version": "0.12.0"}
-    return node | {"fsync_p99_ms": 123.4, "round_trip_ms": 123.4, "leases_held": 50_000, "sessions": 20_000} | fields
+def serving_node(name: str, endpoint: str, **fields: object) -> MemberRow:
+    figures = {"version": "0.12.0", "fsync_p99_ms": 123.4, "leases_held": 50_000, "sessions": 20_000}
+    told = replace(voter("a", founded("a")).status, name=name, **figures, **fields)
+    return MemberRow(NodeFacts(endpoint, told, round_trip_ms=123.4), name)
 
 
-def other_node(name: str, endpoint: str, state: str = "unreachable", **fields: object) -> dict[str, object]:
-    return {"is_reachable": False, "name": name, "endpoint": endpoint, "state": state} | fields
+def other_node(name: str, endpoint: str, state: str = "", seen_by: tuple[str, ...] = ()) -> MemberRow:
+    standing = Standing(name, "", "", state) if state else None
+    return MemberRow(NodeFacts(endpoint, standing=standing), name, seen_by=seen_by)
 
 
 def status_table() -> Table:
@@ -119,9 +126,9 @@ def test_status_fits_100_columns_in_every_state_also_in_a_pipe(
         "disk stalled": serving_node(*places[1], is_disk_stalled=True),
         "not serving": other_node(*places[2], "voting"),
         "learning": other_node(*places[3], "learning"),
-        "unreachable": other_node(*places[4], seen_by=[]),
+        "unreachable": other_node(*places[4]),
         "waiting": other_node("", places[5][1], "waiting"),
-        "seen by peers": other_node(places[6][0], "", seen_by=[places[0][0], places[1][0]]),
+        "seen by peers": other_node(places[6][0], "", seen_by=(places[0][0], places[1][0])),
     }
     show_table(status._table(list(nodes.values())))
     lines = capsys.readouterr().out.splitlines()
@@ -134,21 +141,19 @@ def test_status_fits_100_columns_in_every_state_also_in_a_pipe(
 
 def test_status_shows_whole_addresses_in_a_terminal_of_80_columns(draw: Draw) -> None:
     nodes = [serving_node("node-0", "192.168.100.100:7400"), other_node("node-1", "192.168.100.101:7400")]
-    assert [line.split()[1] for line in draw(status._table(nodes), 80)[1:3]] == [node["endpoint"] for node in nodes]
+    assert [line.split()[1] for line in draw(status._table(nodes), 80)[1:3]] == [node.answer.endpoint for node in nodes]
 
 
 @pytest.mark.parametrize("told", [NODE, ""], ids=["certificate", "token"])
 def test_status_tells_a_lost_member_from_the_learner_that_has_its_name(told: str) -> None:
     """A node that cannot check a token yet does not tell its name."""
-    nodes = [other_node(told, f"{HOST}:7400", "learning", reason=""), other_node(NODE, "", reason="", seen_by=[])]
+    nodes = [other_node(told, f"{HOST}:7400", "learning"), other_node(NODE, "")]
     table = status._table(nodes)
     state = table.columns.index("STATE")
     assert [(row[0], row[state]) for row in table.rows] == [(told or "-", "learning"), (NODE, "unreachable")]
-    (note,) = status._notes(nodes, "")
-    assert note == f"{NODE}: no node that has answered reaches the member that had this name with another disk"
 
 
 @pytest.mark.parametrize("other", [serving_node("node-0", "node-0.west:7400"), other_node("", "10.0.0.11:7400")])
-def test_status_keeps_the_endpoints_if_the_names_do_not_tell_the_nodes_apart(other: dict[str, object]) -> None:
+def test_status_keeps_the_endpoints_if_the_names_do_not_tell_the_nodes_apart(other: MemberRow) -> None:
     table = status._table([serving_node("node-0", "node-0.east:7400"), other])
-    assert [row[1] for row in table.rows] == ["node-0.east:7400", other["endpoint"]]
+    assert [row[1] for row in table.rows] == ["node-0.east:7400", other.answer.endpoint]

@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.cli.status import summarize
-from leaderlease.cli.survey import Seen
 from leaderlease.controller.actions import PatchStatus, Post
 from leaderlease.controller.connections.quorum_view import QuorumView, view_of, with_tolerance
 from leaderlease.controller.kube.conditions import find
@@ -16,6 +15,7 @@ from leaderlease.controller.kube.specs import QuorumSpec
 from leaderlease.controller.quorums.nodes import NodePod, NodeSet, failures_tolerated
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.quorums.rebalance import is_calm
+from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.node.engine.members.changes import WATCH_MS
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.tolerance import judge, link_warning, tolerance_of
@@ -49,7 +49,7 @@ def statuses(cluster: Cluster) -> list[NodeStatus]:
 
 
 def status_says(answers: Iterable[NodeStatus]) -> Json:
-    return summarize([Seen(one.name, one) for one in answers])
+    return summarize([NodeFacts(one.name, one) for one in answers])
 
 
 def operator_sees(cluster: Cluster, polled: int) -> QuorumView:

@@ -1,0 +1,113 @@
+"""Turns the answers of the nodes into one list of members, which ``status`` and the web page both show.
+
+- Only the latest epoch says who is a member. A node that has missed a removal still lists the removed member.
+- The words for a state are for people. Programs read those of ``wire/standing.py``, where a healthy node is ``voting``.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from leaderlease.diagnosis.facts import NodeFacts
+from leaderlease.net.reasons import NO_MAJORITY
+from leaderlease.wire.session import NodeStatus
+from leaderlease.wire.standing import VOTING, name_at
+
+UNREACHABLE: Final = "unreachable"
+SEEN_BY_PEERS: Final = "seen by peers"
+"""A node that was not asked or has not answered, but that other members reach."""
+UNASKED: Final = NodeFacts("")
+"""The answer of a member without an endpoint."""
+
+
+class MemberRow(msgspec.Struct, frozen=True):
+    """A member, or an endpoint that is not known to be one. Unknown texts are empty.
+
+    Attributes:
+        reason: What is wrong with the node, and what to do.
+        seen_by, missed_by: For a member that has not answered, the nodes that reach it, and those that do not.
+    """
+
+    answer: NodeFacts
+    name: str = ""
+    member: str = ""
+    reason: str = ""
+    seen_by: tuple[str, ...] = ()
+    missed_by: tuple[str, ...] = ()
+
+    @property
+    def state(self) -> str:
+        """The word for the node's state. One that votes but has given no status has refused, or was too slow."""
+        status, standing = self.answer.status, self.answer.standing
+        if status is not None:
+            return "disk stalled" if status.is_disk_stalled else "reachable"
+        if self.seen_by:
+            return SEEN_BY_PEERS
+        if standing is None:
+            return UNREACHABLE
+        return "not serving" if standing.state == VOTING else standing.state
+
+
+def describe_members(answers: Sequence[NodeFacts], earlier: Mapping[str, NodeStatus] | None = None) -> list[MemberRow]:
+    """Return a row for each endpoint, in order, and then for each member that only other nodes report.
+
+    Args:
+        earlier: The last status from each endpoint, however old. It says which member was there.
+    """
+    rows = [_own_row(answer, (earlier or {}).get(answer.endpoint)) for answer in answers]
+    # A waiting node may have the name of a member but a new disk. That member is then still missing.
+    answered = {row.member for row in rows if row.answer.status or row.answer.standing}
+    missing = [row for row in _reported_rows(answers) if row.member not in answered]
+    hosts = [name_at(answer.endpoint, (one.standing for one in answers)) for answer in answers]
+    unnamed = sum(not row.name for row in rows)
+    is_only_pair = unnamed == 1 == len({row.member for row in missing} - {row.member for row in rows})
+    # The rows that know their member choose first.
+    for index, row in sorted(enumerate(rows), key=lambda pair: not pair[1].name):
+        if row.name:
+            same = [one for one in missing if one.member == row.member]
+        else:
+            same = [one for one in missing if is_only_pair or one.name == hosts[index]]
+        if same:
+            rows[index] = replace(same[0], answer=row.answer)
+            missing.remove(same[0])
+    has_majority = any(answer.status and answer.status.is_quorum_available for answer in answers)
+    names = {row.name or host for row, host in zip(rows, hosts, strict=True)}
+    return [
+        *(replace(row, reason=_reason(row, has_majority=has_majority)) for row in rows),
+        *(replace(row, reason=_reason_without_endpoint(row, has_namesake=row.name in names)) for row in missing),
+    ]
+
+
+def _own_row(answer: NodeFacts, earlier: NodeStatus | None) -> MemberRow:
+    told = answer.status or answer.standing or earlier
+    return MemberRow(answer, told.name, told.member) if told is not None else MemberRow(answer)
+
+
+def _reported_rows(answers: Sequence[NodeFacts]) -> list[MemberRow]:
+    """Return the peers of the nodes that are in the latest epoch of their cluster."""
+    statuses = [answer.status for answer in answers if answer.status is not None]
+    epochs = {status.cluster: status.epoch for status in sorted(statuses, key=lambda one: one.epoch)}
+    rows: dict[str, MemberRow] = {}
+    for status in (one for one in statuses if one.epoch == epochs[one.cluster]):
+        for name, member, is_reachable, _ in status.peers:
+            row = rows.get(member) or MemberRow(UNASKED, name, member)
+            if is_reachable:
+                rows[member] = replace(row, seen_by=(*row.seen_by, status.name))
+            else:
+                rows[member] = replace(row, missed_by=(*row.missed_by, status.name))
+    return list(rows.values())
+
+
+def _reason(row: MemberRow, *, has_majority: bool) -> str:
+    answer = row.answer
+    if row.seen_by and not answer.is_too_old:
+        return f"{answer.reason}; other members reach {row.name}, so check its address and the way to it"
+    is_cut_off = has_majority and answer.status is not None and not answer.status.is_quorum_available
+    return answer.reason or (f"{NO_MAJORITY}; check its network and its log" if is_cut_off else "")
+
+
+def _reason_without_endpoint(row: MemberRow, *, has_namesake: bool) -> str:
+    who = "the member that had this name with another disk" if has_namesake else "it"
+    return "" if row.seen_by else f"no node that has answered reaches {who}"
