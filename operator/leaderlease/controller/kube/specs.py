@@ -149,7 +149,7 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
 
     Args:
         spec: The LeaderLease spec.
-        pods: All known pods in the namespace. Pods that match the selector are allowed to be candidates.
+        pods: Known pods of the namespace. Those that match the selector are allowed to be candidates.
 
     Raises:
         ConfigError: The spec contains an invalid duration, which the API server should have rejected.

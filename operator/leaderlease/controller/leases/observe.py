@@ -65,7 +65,7 @@ class Observer:
         """
         namespace, name = key
         watcher = self._watchers.get(spec.quorum)
-        pods = self._cache.pods(namespace)
+        pods = self._cache.pods_of(key, spec)
         seen = Observed(
             body=entry.body,
             spec=spec,
@@ -95,7 +95,7 @@ class Observer:
             seen,
             pods=tuple(pod for pod in pods if self._cache.owner_of(pod) == name),
             holder_pod=holder_pod,
-            bystanders=self._cache.bystanders(namespace),
+            bystanders=frozenset(pod.uid for pod in (*pods, holder_pod) if pod and self._cache.shared_lease(pod)),
             lease=wanted.get((LEASE, name)),
             service=_child_of_kind(wanted, SERVICE),
             endpoints=_child_of_kind(wanted, ENDPOINT_SLICE),
@@ -105,18 +105,10 @@ class Observer:
 
     def observe_vacancy(self, key: Key, seen: Observed) -> Observed:
         """Add the pods and names that can explain why a lease has no leader."""
-        namespace, name = key
-        existing = self._cache.lease_names(namespace)
-        selector = seen.spec.candidates.pod_selector
-        related = tuple(
-            pod
-            for pod in self._cache.pods(namespace)
-            if name in pod.injected
-            or name in pod.container.leases
-            or pod.annotated
-            or not pod.injected <= existing
-            or (selector is not None and selector.matches(pod.labels))
-        )
+        namespace, _ = key
+        pods = (*self._cache.pods_of(key, seen.spec), *self._cache.mistaken_pods(namespace))
+        related = tuple({pod.name: pod for pod in pods}.values())
+        names = self._cache.full_lease_names(namespace) if related else frozenset()
         watcher = self._watchers.get(seen.spec.quorum)
         declared = (watcher.declared or {}) if watcher is not None else {}
         asked = {f"{namespace}/{other}" for pod in related for other in pod.injected}
@@ -124,7 +116,7 @@ class Observer:
         return msgspec.structs.replace(
             seen,
             related_pods=related,
-            lease_names=frozenset(f"{namespace}/{other}" for other in existing) | by_hand if related else frozenset(),
+            lease_names=names if by_hand <= names else names | by_hand,
             node_endpoints=tuple(watcher.endpoints) if watcher is not None else (),
         )
 
@@ -192,7 +184,7 @@ class Observer:
             return None
         pod = self._cache.pod(namespace, holder.name)
         if pod is None or (holder.pod_uid and pod.uid != holder.pod_uid):
-            pod = next((p for p in self._cache.pods(namespace) if holder.pod_uid and p.uid == holder.pod_uid), None)
+            pod = self._cache.pod_with_uid(namespace, holder.pod_uid) if holder.pod_uid else None
         if pod is not None or not holder.pod_uid:
             return pod
         # The pod lacks the label, so it is not watched.

@@ -152,7 +152,7 @@ class LeaseReconciler:
             return
         namespace, _ = key
         try:
-            pause_s = await self._handover.check(seen, self.cache.pods(namespace))
+            pause_s = await self._handover.check(seen, self.cache.pods_of(key))
         except LeaderLeaseError as error:
             logger.warning("%s: could not ask the holder to step down: %s", seen.name, error, extra=about(seen.name))
             pause_s = RETRY_S
@@ -211,7 +211,7 @@ class LeaseReconciler:
         self._survey.forget(key)
         self.shards.forget(key)
         self.seals.stop(key)
-        pods = tuple(pod for pod in self.cache.pods(namespace) if name in pod.injected)
+        pods = tuple(pod for pod in self.cache.pods_of(key) if name in pod.injected)
         for pod in pods:
             queue_pod(self.queue, pod)
         declared = {watcher.name: (watcher.declared or {}).get(lease) for watcher in self.watchers.values()}

@@ -143,7 +143,8 @@ class Seals:
             return None
         if entry.body["metadata"]["uid"] != uid or is_gone(entry.body):
             return None
-        return view_of(entry.body, entry.spec, pods=self.cache.pods(namespace), allowed=self.settings.allow_replace)
+        pods = self.cache.pods_of(key, entry.spec)
+        return view_of(entry.body, entry.spec, pods=pods, allowed=self.settings.allow_replace)
 
     async def _run(self, key: Key, quorum: str, migration: Migration) -> None:
         requests = Requests(

@@ -18,7 +18,7 @@ def view_of(body: Json, spec: LeaseSpec, *, pods: Sequence[Pod], allowed: Contai
     """Return the view of a LeaderLease with ``replaces``.
 
     Args:
-        pods: The known pods in its namespace.
+        pods: The pods that name it, or that its selector matches.
         allowed: The pairs of a LeaderLease and a Lease in another namespace that it may replace (L24).
     """
     metadata = body["metadata"]

@@ -86,7 +86,7 @@ def test_rank_of_a_job_follows_a_list_of_pods_and_the_selector_of_the_lease() ->
     job = body("migrate", "Never")
     job["metadata"]["labels"]["job"] = "migrate"
     cache.replace(POD, [job, body("web-1")], 1)
-    assert cache.unready == cache.bystanders("shop") == {"migrate"}
+    assert cache.unready == {pod.uid for pod in cache.pods("shop") if cache.shared_lease(pod)} == {"migrate"}
     metadata = {"namespace": "shop", "name": "billing", "resourceVersion": "2"}
     cache.put(LEADER_LEASE, {"metadata": metadata, "spec": ONLY_JOBS})
     assert cache.unready == set()
