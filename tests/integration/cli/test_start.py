@@ -1,0 +1,27 @@
+"""What the program imports when it starts."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from leaderlease.cli import COMMANDS
+
+
+@pytest.mark.parametrize(
+    ("variables", "printed"),
+    [
+        ({}, "  get             Show leases"),
+        (
+            {"_LEADERLEASE_COMPLETE": "zsh_complete", "COMP_WORDS": "leaderlease ge", "COMP_CWORD": "1"},
+            "get\nShow leases",
+        ),
+    ],
+)
+def test_list_of_commands_imports_none_of_them(variables: dict[str, str], printed: str) -> None:
+    command = [sys.executable, "-v", "-m", "leaderlease", "--help"]
+    ran = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=True)
+    assert printed in ran.stdout
+    assert "import 'leaderlease.cli'" in ran.stderr
+    assert [name for name, one in COMMANDS.items() if f"import 'leaderlease.cli.{one.module}'" in ran.stderr] == []
