@@ -99,7 +99,7 @@ def test_statefulset_fails_over_when_only_leader_pod_is_ready(work: Work) -> Non
     assert work.next_job(after=job).uid != job.uid
 
 
-def test_init_container_recipe_starts_application_only_in_leader_pod(work: Work) -> None:
+def test_init_container_can_wait_for_the_lease(work: Work) -> None:
     work.declare()
     template = work.template()
     template["spec"]["initContainers"] = [{"name": "wait", **IMAGE, "command": ["python3", "-c", WAIT]}]

@@ -58,8 +58,8 @@ def export(target: Path) -> None:
     unchecked = py_compile.PycInvalidationMode.UNCHECKED_HASH
     if not compileall.compile_dir(modules, quiet=1, legacy=True, stripdir=str(modules), invalidation_mode=unchecked):
         sys.exit(f"{modules}: a module cannot be compiled")
-    for source in modules.rglob("*.py"):
-        source.unlink()
+    for compiled in modules.rglob("*.py"):
+        compiled.unlink()
     for name, module in SCRIPTS.items():
         shutil.copyfile(modules / "leaderlease" / module, target / name)
 
