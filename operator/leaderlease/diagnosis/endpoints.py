@@ -9,6 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.conventions.endpoint import NOT_LEADER, Code
+from leaderlease.conventions.singleton import MARKER
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, RefusalReport, RefusedWrite, SidecarReport
@@ -168,6 +169,9 @@ def without_endpoint(facts: Facts, pod: PodFacts) -> Cause | None:
     has = "the annotation leaderlease.dev/sidecar" if pod.sidecar == "direct" else "an ordinary sidecar"
     message = f"has {has} instead of a Lease endpoint{at_the_api_server(facts)}"
     advice = f"Set the annotation {ANNOTATION}: {facts.replaces} in the pod template"
+    if pod.is_singleton:
+        message = f"runs its program under {MARKER}, but this lease is for programs with a Lease endpoint"
+        advice = f"{advice}, and remove {MARKER} from the command; or use a LeaderLease without spec.replaces"
     return Cause(causes.ENDPOINT_MISSING, message, advice, commands.edit_template(facts, pod))
 
 

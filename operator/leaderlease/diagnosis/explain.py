@@ -12,7 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.conventions.sets import JOB_DURATION_S
-from leaderlease.diagnosis import causes, commands, endpoints
+from leaderlease.diagnosis import causes, commands, endpoints, singletons
 from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, workload_causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Job, Leader, Term
@@ -357,7 +357,7 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
     asked_ms = [one.at_ms for one in facts.step_downs if (one.name, one.term) == (facts.name, lease.term)]
     if asked_ms and not served:
         message += f", and was asked to step down {format_rounded(max(0, facts.now_ms - min(asked_ms)))} ago"
-    obstacle = seal_warning(facts) or _holders_obstacle(facts, holder, pod)
+    obstacle = seal_warning(facts) or _holders_obstacle(facts, holder, pod) or singletons.leaders_trouble(facts, pod)
     if obstacle is None and pod is not None and not pod.is_ready:
         describe = commands.kubectl(facts, "describe", "pod", pod.name)
         return Cause(causes.HELD, f"{message}, but its pod is not ready", "Check that its application works", describe)
@@ -368,7 +368,7 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         return Cause(
             causes.HELD, f"{message}{gone}. This permanent lock does not expire, even if its holder dies", advice
         )
-    obstacle = obstacle or _commonest_obstacle(candidates)
+    obstacle = obstacle or _commonest_obstacle(candidates) or singletons.latest_exit(facts)
     if obstacle is not None:
         return replace(obstacle, reason=causes.HELD, message=f"{message}, but {obstacle.message}")
     if lease.spec is not None and lease.spec.mode != "Active":

@@ -153,6 +153,25 @@ class LogRecord(msgspec.Struct, frozen=True):
     term: int = 0
 
 
+class Exit(msgspec.Struct, frozen=True, kw_only=True):
+    """How a container of a singleton has last exited.
+
+    Attributes:
+        reason: The kubelet's word for it, such as ``OOMKilled``.
+        at: The time, as the kubelet has written it.
+        is_init: Whether it is an init container, such as the one that copies the wrapper.
+        is_previous: Whether ``kubectl logs`` needs ``--previous`` for that run.
+    """
+
+    container: str
+    code: int
+    reason: str
+    at: str
+    restarts: int
+    is_init: bool
+    is_previous: bool
+
+
 class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     """A pod in the namespace of the lease.
 
@@ -171,6 +190,8 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
         annotated_lease: The value of its annotation ``leaderlease.dev/lease-endpoint``.
         running_ms: How long both its endpoint and its program have been running. None if one of them is not.
         sets: The option of its sidecar that names each set: ``locks`` or ``shards``.
+        is_singleton: Whether its program runs under a copy of the wrapper, or asks for one.
+        last_exit: The last exit in a singleton, if it is recent or the container is still not running.
     """
 
     name: str
@@ -192,6 +213,8 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     annotated_lease: str = ""
     running_ms: int | None = 0
     sets: dict[str, str] = {}
+    is_singleton: bool = False
+    last_exit: Exit | None = None
 
 
 class WorkloadFacts(msgspec.Struct, frozen=True, kw_only=True):

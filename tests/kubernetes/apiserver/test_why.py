@@ -37,6 +37,7 @@ from support.pods import INJECTION, make
 from support.prerequisites import require
 from support.program import free_ports
 from support.seals import MERGE, Migrating
+from support.singleton_pods import RUNNING, backing_off, singleton_body
 from support.waiting import PATIENCE_S, until
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/{}"
@@ -239,6 +240,46 @@ def test_pod_that_needs_no_sidecar_is_not_said_to_lack_one(readers: Readers, wor
         inject(make("billing", {"serviceAccountName": "default"}, sidecar="false"), INJECTION),
     )
     readers.expect("ProgramNotRunning", "not running")
+
+
+def test_singleton_is_explained_from_a_missed_webhook_to_a_crash_loop(
+    readers: Readers, world: World, operator: Replica
+) -> None:
+    pods = f"/api/v1/namespaces/{world.namespace}/pods"
+
+    def report(number: int, app: Any, **changes: Any) -> None:
+        status = singleton_body(number, {**app, "state": {"running": None, **app["state"]}}, **changes)["status"]
+        world.api.request("PATCH", f"{pods}/billing-{number}/status", {"status": status}, content=MERGE)
+
+    def create(number: int, app: Any, **changes: Any) -> str:
+        body = singleton_body(number, app, namespace=world.namespace, **changes)
+        uid: str = world.api.request("POST", pods, body)["metadata"]["uid"]
+        report(number, app, **changes)
+        return uid
+
+    world.apply(leaseDuration="10m")
+    create(2, backing_off(128, "StartError"), is_ready=False, is_missed=True)
+    readers.expect("InjectionMissed", "its program cannot start")
+    world.api.request("DELETE", f"{pods}/billing-2")
+
+    first, second = create(0, RUNNING, is_ready=False), create(1, RUNNING)
+    name = readers.app.name
+    with blocking.connect(readers.nodes, timeout=PATIENCE_S, pod_uid=first) as client:
+        lease = client.acquire(name, "billing-0")
+        until("the condition says that it starts", lambda: "still starting" in str(world.status().get("conditions")))
+        assert ["still starting" in answer["message"] for answer in readers.answers()] == [True, True]
+        lease.release()
+    report(0, backing_off(3), is_ready=False)
+    with blocking.connect(readers.nodes, timeout=PATIENCE_S, pod_uid=second) as client:
+        lease = client.acquire(name, "billing-1")
+        until("the condition names the exit in term 2", lambda: "term 2, but" in readers.written()[1])
+        readers.expect("Held", "billing-0 has a program that exited with code 3")
+        lease.release()
+    report(1, backing_off(3), is_ready=False)
+    until("the condition names both pods", lambda: "also billing-1" in readers.written()[1])
+    readers.expect("ProgramNotRunning", "code 3")
+    assert world.reasons().count("ProgramExited") == 2
+    assert "WriteFailed" not in world.reasons()
 
 
 @pytest.mark.slow

@@ -47,7 +47,9 @@ QUIET_RETRY_S: Final = 3.0
 This avoids spurious Events while the webhook is starting.
 """
 BUDGET: Final = "a PodDisruptionBudget does not allow it now"
-GIVEN_UP: Final = "the replacements of earlier pods got no sidecar either: check whether another webhook removes it"
+GIVEN_UP: Final = (
+    "the replacements of earlier pods got no {} either: check whether another webhook undoes the injection"
+)
 STUCK: Final = "the replacement of the previous pod is still Pending: `kubectl describe` of that pod says why"
 
 logger = logging.getLogger("leaderlease.operator.evictions")
@@ -142,7 +144,7 @@ class Evictions:
         self._progress[workload] = progress
         left = next(filter(is_missed, pods), None)
         if left is not None and (progress.is_given_up or is_stuck(pods, progress, time.monotonic())):
-            await self._report(workload, left, GIVEN_UP if progress.is_given_up else STUCK)
+            await self._report(workload, left, GIVEN_UP.format(left.addition) if progress.is_given_up else STUCK)
         if pod is None or self._origins[pod.uid].was_injected or not self._is_candidate(pod):
             return
         async with self._slots:
@@ -152,6 +154,8 @@ class Evictions:
             note = "the pod had no sidecar, so it could never lead: it was evicted, and its replacement gets one"
             if pod.annotated_lease:
                 note = "the pod had no Lease endpoint: it was evicted, and its replacement gets one"
+            elif pod.is_singleton:
+                note = "the pod had no wrapper for its program: it was evicted, and its replacement gets one"
             elif pod.is_direct:
                 note = "the pod had no credentials for the nodes: it was evicted, and its replacement gets them"
             await self._post_event(pod, reason="EvictedForInjection", note=note, key="evicted")

@@ -39,13 +39,15 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, now: st
         if pod.sidecar == "host network":
             why = f"it uses the host network; set the annotation {PREFIX}host-network: 'true' to inject it anyway"
         elif pod.sidecar == "windows":
-            why = "the sidecar requires Linux"
+            why = f"the {pod.addition} requires Linux"
         elif pod.namespace in EXCLUDED_BY_DEFAULT:
             why = f"the webhook excludes namespace {pod.namespace}, unless webhook.namespaceSelector admits it"
         else:
-            why = f"the webhook was unavailable when the pod was created, or another webhook removed the {pod.addition}"
+            why = "the webhook was unavailable when the pod was created"
+            why += "" if pod.is_singleton else f", or another webhook removed the {pod.addition}"
             why += "; if webhook.namespaceSelector admits the namespace, delete the pod, so that it is replaced"
-        note = f"the pod has the label {LABEL_INJECT} but no {pod.addition}, so it can never lead: {why}"
+        effect = "its program cannot start" if pod.is_singleton else "it can never lead"
+        note = f"the pod has the label {LABEL_INJECT} but no {pod.addition}, so {effect}: {why}"
         if pod.annotated_lease:
             note = (
                 f"the pod has the label {LABEL_INJECT} but no Lease endpoint, so it elects at the API server, and "
