@@ -1,18 +1,13 @@
-"""Budgets of the sidecar, measured: memory, time to the first answer, latency of ``GET /``, CPU time at rest.
+"""Budgets of the sidecar, measured: memory, time to the first answer, latency of ``GET /``.
 
     python bench/sidecar.py
 
 Starts three nodes and one sidecar on 127.0.0.1. Latency is measured from the moment at which a request was due, so a
 server that falls behind is not flattered; the load comes from this process, whose own delays count too.
-
-At rest, a leader and a standby run beside a process that only holds a lease with the SDK. The speed of a core varies,
-so their CPU time is also given as a multiple of that process's time in the same seconds.
 """
 
 import argparse
 import asyncio
-import contextlib
-import json
 import re
 import socket
 import statistics
@@ -22,22 +17,13 @@ import tempfile
 import time
 from pathlib import Path
 
+from checkouts import cpu_s
+
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 
 STARTS = 10
 REQUEST = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
-SETTLE_S = 5
-REST_S = 20
-REST_RUNS = 3
-DURATION = "3s"
-HOLDER = """
-import asyncio, sys, leaderlease
-async def main():
-    async with leaderlease.connect(sys.argv[1]) as client, client.lead("bench/sdk", "sdk", duration=sys.argv[2]):
-        await asyncio.Event().wait()
-asyncio.run(main())
-"""
 
 
 def start(endpoints: str, port: int, directory: Path, *options: str) -> tuple[subprocess.Popen[bytes], float]:
@@ -96,43 +82,6 @@ async def load(port: int, rate: float, seconds: float, connections: int) -> list
     return latencies
 
 
-def at_rest(endpoints: str) -> dict[str, list[float]]:
-    """Return the millicores that an SDK client, a leader's sidecar and a standby's sidecar use in each run.
-
-    As after injection, the sidecars watch a port and a lock file, and have their files in memory.
-    """
-    with contextlib.ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm")))
-        application = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-        processes: dict[str, subprocess.Popen[bytes]] = {}
-
-        def keep(name: str, process: subprocess.Popen[bytes]) -> None:
-            processes[name] = stack.enter_context(process)
-            stack.callback(process.kill)
-
-        keep("SDK client", subprocess.Popen([sys.executable, "-c", HOLDER, endpoints, DURATION]))
-        for name in ("leader", "standby"):
-            options = ["--lease=rest", f"--identity={name}", f"--duration={DURATION}"]
-            options += [f"--lock-file={folder / name / 'app.lock'}", f"--app-port={application.getsockname()[1]}"]
-            keep(name, start(endpoints, free_ports(), folder / name, *options)[0])
-            time.sleep(SETTLE_S)
-        used: dict[str, list[float]] = {name: [] for name in processes}
-        for _ in range(REST_RUNS):
-            before = {name: cpu_s(process) for name, process in processes.items()}
-            time.sleep(REST_S)
-            for name, process in processes.items():
-                used[name].append((cpu_s(process) - before[name]) / REST_S * 1000)
-        status = json.loads((folder / "leader" / "leader.json").read_text())
-        if status["token"] != 1 or any(process.poll() is not None for process in processes.values()):
-            sys.exit("the processes were not at rest: one has exited, or the leader has lost its lease")
-        return used
-
-
-def spread(values: list[float]) -> str:
-    """Return the median, with the lowest and the highest value."""
-    return f"{statistics.median(values):.1f} ({min(values):.1f} to {max(values):.1f})"
-
-
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
@@ -172,23 +121,11 @@ def main() -> None:
             print(f"CPU for each request: {cpu / count * 1e6:.0f} µs")
             after = memory(process)
             print(f"RSS, MiB: {before['VmRSS']:.1f} before, {after['VmRSS']:.1f} after, {after['VmHWM']:.1f} at most")
-            process.terminate()
-            process.wait()
-            used = at_rest(endpoints)
-            for who, millicores in used.items():
-                ratios = [own / bare for own, bare in zip(millicores, used["SDK client"], strict=True)]
-                print(f"CPU at rest, {who}: {spread(millicores)} millicores, {spread(ratios)} times the SDK client")
         finally:
             if process is not None:
                 process.terminate()
                 process.wait()
             quorum.stop()
-
-
-def cpu_s(process: subprocess.Popen[bytes]) -> float:
-    """Return the CPU time that a process has used, in seconds, including its threads that have ended."""
-    # The clock of clock_getcpuclockid(3). /proc counts in steps of 10 ms, which is too coarse for a process at rest.
-    return time.clock_gettime(~process.pid << 3 | 2)
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@ import msgspec
 
 import leaderlease
 from leaderlease.client.core.clock import Instant
+from leaderlease.client.lease import Grant
 from leaderlease.pod.state_dir import SavedLease, StateDir
 from leaderlease.sidecar.candidate import LeaseCandidate
 from leaderlease.sidecar.config import HealthCheck, SidecarConfig
@@ -134,4 +135,5 @@ async def living(
             if life.view.lease is not None:
                 # A killed process does not react to further changes.
                 life.view.lease.on_change = None
+                Grant.of(life.view.lease).follow_renewals(lambda: None)
             life.state.close()

@@ -13,12 +13,15 @@ from leaderlease.pod.state_dir import StateDir
 from leaderlease.sidecar.candidate import inherited
 from leaderlease.sidecar.driver import TOLD_TO_STOP
 from leaderlease.sidecar.lease.events import (
+    Event,
     HealthChanged,
     LockChecked,
     PortChecked,
     StepDownRequested,
     TerminationStarted,
+    TermRenewed,
 )
+from leaderlease.sidecar.lease.machine import START_MS
 from leaderlease.sidecar.releases import DISK_HANGS, Released
 from leaderlease.wire import session as wire
 from support import messages as said
@@ -390,6 +393,69 @@ async def test_h18_nonce_file_is_updated_once_per_renewal(
             assert life.refreshed == ["waiting", *["leading"] * renewals]
             await asyncio.sleep(duration_s / 3)
         assert life.brief_waits == waits, "a renewal must not wait for the disk"
+
+
+async def test_leader_at_rest_publishes_each_renewal_at_once_and_never_polls(
+    quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with living(quorum, tmp_path, duration="3s") as life:
+        await life.has_said("elected")
+        await settle()
+        handled: list[Event] = []
+        handle = life.candidate.handle
+        monkeypatch.setattr(life.candidate, "handle", lambda event: (handled.append(event), handle(event)))
+        for _ in range(350):
+            await asyncio.sleep(0.01)
+            await settle()
+            assert records(tmp_path)[0].remaining_ms(clock()) == pytest.approx(life.view.remaining_ms())
+        assert handled == [TermRenewed()] * 3
+
+
+async def test_leader_extends_a_limited_deadline_between_renewals(quorum: FakeQuorum, tmp_path: Path) -> None:
+    async with living(quorum, tmp_path, max_remaining_s=1) as life:
+        await asyncio.sleep(1.1)
+        before = len(life.refreshed)
+        await asyncio.sleep(2)
+        assert life.refreshed[before:] == ["leading"] * 10
+
+
+async def test_leader_publishes_the_renewal_that_moves_its_lease_to_a_new_connection(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    async with living(quorum, tmp_path) as life:
+        await asyncio.sleep(5.5)
+        quorum.nodes[0].answers[wire.KeepAlive] = quorum.nodes[0].answers[wire.ResumeRequest] = lambda *_: None
+        before_ms = life.view.remaining_ms()
+        quorum.nodes[0].cut()
+        await asyncio.sleep(0.3)
+        assert life.view.remaining_ms() > before_ms
+        assert records(tmp_path)[0].remaining_ms(clock()) == pytest.approx(life.view.remaining_ms())
+
+
+async def test_leader_whose_deadline_is_not_limited_still_steps_down_if_its_application_stays_down(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    async with living(quorum, tmp_path, duration="3s") as life:
+        life.candidate.handle(PortChecked(True))
+        life.candidate.handle(PortChecked(False))
+        await life.has_said("elected")
+        await asyncio.sleep(START_MS / 1000 + life.candidate.pulse_s())
+        assert life.view.state == "stepping_down"
+
+
+@pytest.mark.parametrize("sign", [PortChecked, LockChecked])
+async def test_leader_at_rest_stops_leading_as_soon_as_its_application_has_crashed(
+    quorum: FakeQuorum, tmp_path: Path, sign: Any
+) -> None:
+    async with living(quorum, tmp_path, duration="3s") as life:
+        life.candidate.handle(sign(True))
+        await asyncio.sleep(10.3)
+        releases = _times(quorum, wire.ReleaseRequest)
+        due_ms = elapsed_ms() + (life.view.remaining_ms() if sign is PortChecked else 0)
+        life.candidate.handle(sign(False))
+        assert not life.view.is_leader()
+        await asyncio.sleep(4)
+        assert releases[:1] == [pytest.approx(due_ms, abs=1)]
 
 
 @pytest.mark.parametrize(("max_remaining_s", "expected"), [(1, [2_000]), (4, [4_000]), (FOREVER, [])])
