@@ -107,4 +107,6 @@ FOUND = {
     "(rules/test_f10.py::test_member_that_took_a_held_lease_for_ended_shows_its_holder_after_an_epoch_change)",
     13: "a limit: a member that had the order of a release by nonce restarted, and the holder continued",
     120: "a limit: the members that had the order of a release by nonce were replaced, and the holder continued",
+    837386974891: "false alarm: a denial named the half written successor of a permanent lock, beside silent members "
+    "(rules/test_ends_of_locks.py::test_denial_names_the_successor_of_a_lock_that_a_silent_member_may_have_completed)",
 }

@@ -95,6 +95,30 @@ def test_denial_needs_another_holder(span: Span, candidate: Grant, named: Grant 
     assert (not verdicts.of_denial(span, candidate.nonce, denied)) == is_true
 
 
+SUCCESSOR = BOB._replace(term=3)
+CAROL = Grant(3, "c" * 32)
+
+
+@pytest.mark.parametrize(
+    ("held", "guarded", "named", "is_true"),
+    [
+        (LOCK, SUCCESSOR, SUCCESSOR, True),
+        (LOCK, SUCCESSOR, LOCK, True),
+        (ALICE, SUCCESSOR, SUCCESSOR, False),
+        (LOCK, LOCK, SUCCESSOR, False),
+        (LOCK, BOB, BOB, False),
+        (LOCK, SUCCESSOR, SUCCESSOR._replace(term=4), False),
+        (LOCK, CAROL, CAROL, False),
+    ],
+)
+def test_denial_may_name_only_a_guarded_successor_in_place_of_a_permanent_lock(
+    held: Grant, guarded: Grant, named: Grant, is_true: bool
+) -> None:
+    span = Span(held=held, possible=frozenset({held}), guarded=frozenset({held, guarded}))
+    denied = wire.Denied(1, NAME, holder(named), named.term, None)
+    assert (not verdicts.of_denial(span, CAROL.nonce, denied)) == is_true
+
+
 def test_not_held_is_false_only_of_the_term_that_was_current_throughout() -> None:
     assert verdicts.of_not_held(HELD)
     assert verdicts.of_not_held(HELD, term=2)

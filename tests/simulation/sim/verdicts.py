@@ -49,8 +49,8 @@ def of_read(span: Span, info: wire.LeaseInfo | None) -> str:
     """
     named = (info.term, info.holder.nonce) if info is not None and info.holder is not None else None
     if (held := span.held) is not None and named != held[:2]:
-        successors = {grant[:2] for grant in span.guarded if held.is_permanent and grant.term > held.term}
-        if info is None or info.state != "in transition" or named not in successors:
+        is_in_transition = info is not None and info.state == "in transition"
+        if not is_in_transition or named not in _successors(span, held):
             return _throughout(held)
     if info is not None and info.state == "held" and named not in {grant[:2] for grant in span.possible}:
         return f"term {info.term} was never current with that holder"
@@ -58,11 +58,19 @@ def of_read(span: Span, info: wire.LeaseInfo | None) -> str:
 
 
 def of_denial(span: Span, nonce: str, denied: wire.Denied) -> str:
-    """Judge the denial of the candidate with this nonce."""
+    """Judge the denial of the candidate with this nonce.
+
+    Like a read in transition, it may name the half written successor of a permanent lock. The "no" is true whether or
+    not a silent member has completed that successor.
+    """
     if all(grant.nonce == nonce for grant in span.guarded):
         return "no timer ran for anybody else"
-    named = denied.holder.nonce if denied.holder is not None else ""
-    return _throughout(span.held) if span.held is not None and (denied.term, named) != span.held[:2] else ""
+    held = span.held
+    named_nonce = denied.holder.nonce if denied.holder is not None else ""
+    named = (denied.term, named_nonce)
+    if held is None or named == held[:2]:
+        return ""
+    return "" if named_nonce != nonce and named in _successors(span, held) else _throughout(held)
 
 
 def of_not_held(span: Span, *, term: int = 0, nonce: str = "") -> str:
@@ -85,6 +93,11 @@ def of_generation(first: int, last: int, generation: int) -> str:
 def of_refused_declaration(first: int, last: int, after: int | None) -> str:
     """Judge the answer that another generation than ``after`` is declared."""
     return f"generation {after} was declared throughout" if first == last == after else ""
+
+
+def _successors(span: Span, held: Grant) -> set[tuple[int, str]]:
+    """Return the term and nonce of each later grant that a member has guarded, if ``held`` is a permanent lock."""
+    return {(grant.term, grant.nonce) for grant in span.guarded if held.is_permanent and grant.term > held.term}
 
 
 def _throughout(held: Grant) -> str:

@@ -1,4 +1,7 @@
-"""Tests of the end of a permanent lock that a majority has, as copies or under different ballots, but never chose."""
+"""Tests of the end of a permanent lock that a majority has, as copies or under different ballots, but never chose.
+
+Also of the successor of a lock whose end was never chosen.
+"""
 
 from collections.abc import Callable
 from typing import Any
@@ -6,9 +9,10 @@ from typing import Any
 import pytest
 
 from leaderlease.node.engine.core.settling import LEASE_MAX_MS
-from leaderlease.paxos.messages import Accept, CopyPage, Prepare, SyncPage
+from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.messages import Accept, Chosen, CopyPage, Prepare, SyncPage
 from leaderlease.wire import session as wire
-from support.core import ALICE
+from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, holding, nowhere, of_kind
 from support.traffic import Traffic
 
@@ -151,3 +155,46 @@ def test_released_lock_of_an_earlier_epoch_needs_no_ballot_if_all_members_answer
     cluster.run()
     assert [_says_ended(answer) for answer in caller.inbox] == [True]
     assert sent.messages == []
+
+
+def _successor_of_a_half_written_end(*, reaches: str) -> Cluster:
+    """Member 1 has proposed the end of Alice's lock, and then Bob. Only the members in ``reaches`` accept these."""
+    cluster = Cluster()
+    holding(cluster, 1, duration_ms=None)
+    cluster.loses = lambda source, target, message: (
+        isinstance(message, Accept | Chosen | SyncPage) and (target not in reaches)
+    )
+    cluster[1].client().tell(wire.RevokeRequest(1, NAME, 1))
+    cluster.run(10)
+    cluster.restart(1)
+    cluster[1].client().acquire(BOB, duration_ms=None)
+    cluster.run(1_000)
+    cluster.restart(1)
+    assert [cluster[one].holder() for one in "123"] == [BOB.name if one in reaches else ALICE.name for one in "123"]
+    cluster.loses = of_kind(SyncPage)
+    return cluster
+
+
+def _try_lock(cluster: Cluster, member: int) -> list[Any]:
+    carol = cluster[member].client()
+    carol.acquire(Holder("carol", "", "c" * 32), duration_ms=None, is_waiting=False)
+    cluster.run(1_000)
+    return carol.inbox
+
+
+@pytest.mark.parametrize("member", [1, 2])
+@pytest.mark.parametrize("reaches", ["1", "13"], ids=["not chosen", "chosen"])
+def test_denial_names_the_successor_of_a_lock_that_a_silent_member_may_have_completed(
+    reaches: str, member: int
+) -> None:
+    """Members 1 and 2 have the same values in both cases, so neither can tell whether Alice or Bob holds the lock."""
+    cluster = _successor_of_a_half_written_end(reaches=reaches)
+    cluster.crash(3)
+    assert _try_lock(cluster, member) == [wire.Denied(1, NAME, BOB, 2, None)]
+
+
+@pytest.mark.parametrize("member", [1, 2, 3])
+def test_denial_names_only_a_chosen_successor_of_a_lock_if_a_ballot_can_complete_it(member: int) -> None:
+    cluster = _successor_of_a_half_written_end(reaches="1")
+    (denied,) = _try_lock(cluster, member)
+    assert [cluster[one].holder() for one in "123"].count(denied.holder.name) >= 2
