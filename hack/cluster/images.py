@@ -12,6 +12,8 @@ BASE: Final = "localhost/python-base:bookworm"
 BASE_RECIPE: Final = ("--variant=minbase", "--include=ca-certificates,tini", "bookworm")
 PYTHON: Final = "3.15"
 """The version of the Dockerfile's own base image. Debian 12 has only 3.11, so it comes from conda-forge."""
+STRIPPED: Final = (f"bin/python{PYTHON}", "lib/python*/lib-dynload/*.so", "lib/lib*.so.*")
+"""These have no debug symbols in the Dockerfile's own base image. With them, a singleton's pod copies twice as much."""
 CONDA_PLATFORMS: Final = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 TRUSTED: Final = "/etc/ssl/certs/ca-certificates.crt"
 """A build trusts the same CAs as this machine, so that it reaches the same package index."""
@@ -74,12 +76,22 @@ def base(architecture: str = "") -> str:
             (root / downloads / "partial").mkdir(parents=True)
         platform = [f"--platform={CONDA_PLATFORMS[architecture]}"] if architecture else []
         programs.conda_install("Python", root / "opt/python", *platform, f"python={PYTHON}")
+        if not architecture:
+            _strip(root / "opt/python")
         (root / "usr/local/bin/python3").symlink_to("/opt/python/bin/python3")
         # Its OpenSSL would look for the CAs in the folder where it was installed.
         _from_folder(root, name, f"--env=SSL_CERT_FILE={TRUSTED}", *options)
 
-    programs.cached("images/base", (recipe, PYTHON), make)
+    programs.cached("images/base", (recipe, PYTHON, STRIPPED), make)
     return name
+
+
+def _strip(prefix: Path) -> None:
+    for path in [path for pattern in STRIPPED for path in prefix.glob(pattern) if not path.is_symlink()]:
+        # In place, this would also change the file in conda's cache, which is a hard link.
+        stripped = path.with_name("stripped")
+        run("strip", "-o", stripped, path)
+        stripped.replace(path)
 
 
 def build(context: Path, name: str, *, target: str | None, dockerfile: Path | None) -> None:

@@ -59,6 +59,7 @@ SYSTEM_PACKAGES: Final = {
     "ip": "iproute2",
     "iptables": "iptables",
     "openssl": "openssl",
+    "strip": "binutils",
     "unshare": "util-linux",
 }
 """Program -> the package that is installed if the program is missing."""
