@@ -1,13 +1,19 @@
 """Tests that `leaderlease run` says once whom it waits for."""
 
+import os
 import subprocess
+import time
+from pathlib import Path
 
 import pytest
 
 from leaderlease import blocking
+from leaderlease.client.transport import pod_directory
 from support.durations import LONG_LEASE
+from support.installation import Volume
 from support.refusals import names
 from support.tables import first_in_ci
+from support.waiting import until
 from support.wrappers import Runs, end, next_line
 
 
@@ -28,3 +34,20 @@ def test_wait_is_mentioned_once_on_standard_error_unless_quiet(
     with blocking.connect(runs.quorum.endpoints) as client, client.acquire(runs.lease, "alice", duration=LONG_LEASE):
         code, out, err = end(runs.start("true", options=("--wait", "5s", *options)))
     assert (code, out, err.count("waiting")) == (75, "", lines), err
+
+
+def test_restarted_container_does_not_make_its_replica_set_the_newest(
+    runs: Runs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    runs.declare(preference="NewestReplicaSet")
+    with blocking.connect(runs.quorum.endpoints) as client, client.acquire(runs.lease, "alice"):
+        for name, age_s in (("app-new-a", 60), ("app-old-a", 3_600)):
+            volume = Volume(tmp_path / name)
+            volume.write({pod_directory.POD_UID: b""})
+            created_s = time.time() - age_s
+            os.utime(volume.path / pod_directory.POD_UID, (created_s, created_s), follow_symlinks=False)
+            volume.write({pod_directory.POD_UID: b"\n"})  # The kubelet replaces all files when it renews the token.
+            monkeypatch.setenv(pod_directory.VARIABLE, str(volume.path))
+            standby = runs.start("sleep", 600, options=("--identity", name), stderr=subprocess.STDOUT)
+            names(next_line(standby), "waiting")
+    assert until("a pod leads", runs.holder) == "app-new-a"

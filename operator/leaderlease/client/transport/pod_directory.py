@@ -45,6 +45,15 @@ def labelled_lease() -> str:
     return "" if (label := read(LEASE)) in ("", "false") else f"{read(NAMESPACE)}/{label}"
 
 
+def created_s() -> float:
+    """Return the Unix time at which the kubelet has set up this pod, or 0, with the errors of :func:`find`.
+
+    Each file is a link that the kubelet creates once, so the time survives a renewal and a restart of the container.
+    """
+    path = find(POD_UID)
+    return path.lstat().st_mtime if path is not None else 0.0
+
+
 def read(name: str) -> str:
     """Return the text of a file, or an empty string if :func:`find` finds none.
 
