@@ -39,15 +39,16 @@ def test_wait_is_mentioned_once_on_standard_error_unless_quiet(
 def test_restarted_container_does_not_make_its_replica_set_the_newest(
     runs: Runs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    runs.declare()
+    for name, age_s in (("app-new-a", 60), ("app-old-a", 3_600)):
+        volume = Volume(tmp_path / name)
+        volume.write({pod_directory.POD_UID: b""})
+        created_s = time.time() - age_s
+        os.utime(volume.path / pod_directory.POD_UID, (created_s, created_s), follow_symlinks=False)
+        volume.write({pod_directory.POD_UID: b"\n"})  # The kubelet replaces all files when it renews the token.
+        monkeypatch.setenv(pod_directory.VARIABLE, str(volume.path))
+        next_line(runs.start("sleep", 600, options=("--identity", name), stderr=subprocess.STDOUT))
+    runs.ask(lambda client: client.step_down(runs.lease, "app-old-a"))
+    until("the pod whose container has started last leads", lambda: runs.holder() == "app-old-a")
     runs.declare(preference="NewestReplicaSet")
-    with blocking.connect(runs.quorum.endpoints) as client, client.acquire(runs.lease, "alice"):
-        for name, age_s in (("app-new-a", 60), ("app-old-a", 3_600)):
-            volume = Volume(tmp_path / name)
-            volume.write({pod_directory.POD_UID: b""})
-            created_s = time.time() - age_s
-            os.utime(volume.path / pod_directory.POD_UID, (created_s, created_s), follow_symlinks=False)
-            volume.write({pod_directory.POD_UID: b"\n"})  # The kubelet replaces all files when it renews the token.
-            monkeypatch.setenv(pod_directory.VARIABLE, str(volume.path))
-            standby = runs.start("sleep", 600, options=("--identity", name), stderr=subprocess.STDOUT)
-            names(next_line(standby), "waiting")
-    assert until("a pod leads", runs.holder) == "app-new-a"
+    until("the pod that was created last leads", lambda: runs.holder() == "app-new-a")
