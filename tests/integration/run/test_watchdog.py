@@ -10,8 +10,9 @@ import pytest
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.run import wrapper as command
+from leaderlease.run.config import RunConfig
 from leaderlease.run.watchdog import WatchdogProcess
-from leaderlease.run.wrapper import RunConfig, Wrapper
+from leaderlease.run.wrapper import Wrapper
 
 STARTS_LATE = """
 import signal, sys

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from leaderlease.errors import ConfigError
-from leaderlease.run.wrapper import CommandNotExecutable, CommandNotFound, RunConfig, check_run_config
+from leaderlease.run.config import CommandNotExecutable, CommandNotFound, RunConfig, check_run_config
 from support import messages as said
 from support.durations import SHORT_LEASE
 from support.mirror import renewals

@@ -20,9 +20,11 @@ from msgspec.structs import replace
 import leaderlease
 from leaderlease.errors import LeaseLost, LeaseRefused, OutcomeUnknown
 from leaderlease.paxos.lease import Holder, validity_ms
-from leaderlease.run import status_file, wrapper
+from leaderlease.run import campaign, status_file, wrapper
+from leaderlease.run.campaign import NotElected
+from leaderlease.run.config import CommandNotFound, RunConfig
 from leaderlease.run.watchdog import WatchdogProcess
-from leaderlease.run.wrapper import CommandNotFound, NotElected, RunConfig, WatchdogGone, Wrapper
+from leaderlease.run.wrapper import WatchdogGone, Wrapper
 from leaderlease.wire import session as wire
 from leaderlease.wire.session import nonce_hash
 from support.declining import ACTIVE, PASSING, Declining
@@ -101,7 +103,8 @@ class Run(WatchdogProcess):
 async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Run]:
     """A wrapper that has a fake watchdog and has not been started yet."""
     made = Run(quorum)
-    monkeypatch.setattr(wrapper, "print_error", lambda text, **_: made.messages.append(text))
+    for module in (campaign, wrapper):
+        monkeypatch.setattr(module, "print_error", lambda text, **_: made.messages.append(text))
     monkeypatch.setattr(wrapper, "boot_ms", lambda: clock().boot_ms)
     monkeypatch.setattr(asyncio.get_running_loop(), "add_signal_handler", made.add_handler)
     monkeypatch.setattr(wrapper.signal, "getsignal", lambda _: signal.SIG_DFL)
@@ -369,7 +372,8 @@ async def test_reload_after_the_grant_or_between_two_terms_does_not_end_the_wrap
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """SIGHUP arrives whenever the wrapper prints that it is elected, or that it waits again."""
-    monkeypatch.setattr(wrapper, "print_error", lambda _text, **_: run.handlers[signal.SIGHUP]())
+    for module in (campaign, wrapper):
+        monkeypatch.setattr(module, "print_error", lambda _text, **_: run.handlers[signal.SIGHUP]())
     await run.start()
     await run.report("late", "exited -15")
     await asyncio.sleep(0.5)
@@ -411,7 +415,8 @@ async def test_command_does_not_start_if_a_signal_arrives_just_after_the_electio
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The signal arrives when the wrapper prints that it is elected."""
-    monkeypatch.setattr(wrapper, "print_error", lambda _text, **_: run.handlers[signal.SIGINT]())
+    for module in (campaign, wrapper):
+        monkeypatch.setattr(module, "print_error", lambda _text, **_: run.handlers[signal.SIGINT]())
     await run.start()
     assert (await run.task, run.orders, run.releases()) == (130, [], [""])
 
