@@ -5,7 +5,6 @@
 - Failures are retried with exponential backoff. A persistent failure is reported as a LeaderQuorum condition.
 """
 
-import asyncio
 import logging
 import math
 import time
@@ -26,8 +25,6 @@ from leaderlease.errors import LeaderLeaseError
 
 KEYS_EVERY_S: Final = 10.0
 """How often the API server's issuer and public keys are read."""
-PERIOD_S: Final = 0.2
-"""How often to check for quorums that are back after an outage."""
 RETRY_FIRST_S: Final = 0.5
 """The initial retry delay, which doubles after each failure up to ``KEYS_EVERY_S``."""
 FAILURES_MAX: Final = 3
@@ -114,7 +111,6 @@ class JwksPublisher:
         due_s = -math.inf
         retry_s = 0.0
         while True:
-            await asyncio.sleep(PERIOD_S)
             watchers = self._reachable()
             current = {(watcher, watcher.reads) for watcher in watchers}
             self._handed = {
@@ -128,6 +124,8 @@ class JwksPublisher:
                 is_done = await self._hand_over(watchers)
                 retry_s = 0.0 if is_done else grown(retry_s, first=RETRY_FIRST_S, longest=KEYS_EVERY_S)
                 due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self.api.pause_s)
+            else:
+                await self.leadership.news.wait(due_s - time.monotonic() if watchers else math.inf)
 
     def _reachable(self) -> list[QuorumWatcher]:
         """Return the quorums that are available to receive token verification keys.

@@ -104,6 +104,7 @@ class Replica:
     def on_quorum_changed(self, name: str) -> None:
         """Follow a LeaderQuorum's endpoints, and reconcile it."""
         self.connections.follow(name)
+        self.leadership.news.announce()
         self.installation.due.set()
         self.queue.add(QueueKey.quorum(name))
 
@@ -157,6 +158,7 @@ class Replica:
 
     def on_view_changed(self, quorum: str) -> None:
         """Reconcile a LeaderQuorum, and also its LeaderLeases if the change concerns them."""
+        self.leadership.news.announce()
         watcher = self.watchers.get(quorum)
         if watcher is None:
             return
@@ -175,6 +177,7 @@ class Replica:
 
     def on_leadership_changed(self) -> None:
         """Forget earlier writes, and reconcile all objects if this replica may write now."""
+        self.leadership.news.announce()
         self.writer.reset()
         self.leases.shards.reset()
         if self.leadership.can_write_status():

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from leaderlease.client.lease import Lease
+from leaderlease.controller.connections.news import News
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.connections.reporter import Reporter
 from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
@@ -36,7 +37,7 @@ SOURCE: Final = "operator"
 RETRY_S: Final = 0.5
 """The delay between attempts to acquire the operator's lease."""
 PERIOD_S: Final = 0.1
-"""How often an operator replica checks whether it is allowed to write status."""
+"""How often a replica checks whether it may write status, while it is blind, or is active and may not yet."""
 DECLARED_EVERY_S: Final = 1.0
 """How often a standby checks that its lease is declared."""
 RELEASE_TIMEOUT_S: Final = 2.0
@@ -64,6 +65,7 @@ class Leadership:
         self._lease: Lease | None = None
         self.name = f"{self.settings.namespace}/{OWN_LEASE}"
         self._is_announced = False
+        self.news = News()
 
     @property
     def is_held(self) -> bool:
@@ -102,7 +104,7 @@ class Leadership:
     async def run(self) -> None:
         """Compete for the operator's lease until cancelled, then release the lease if it is held."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.reporter.run(self._is_blind))
+            group.create_task(self.reporter.run(self._is_blind, self.news))
             group.create_task(self._announce_write_access())
             group.create_task(self._campaign())
             group.create_task(self._keep_declared())
@@ -113,7 +115,8 @@ class Leadership:
             self._is_announced = self.can_write_status()
             if self._is_announced and not was_announced:
                 self.listener.on_leadership_changed()
-            await asyncio.sleep(PERIOD_S)
+            is_settled = self._is_blind() is False and self._is_announced == self.is_held
+            await (self.news.wait() if is_settled else asyncio.sleep(PERIOD_S))
 
     async def _campaign(self) -> None:
         try:

@@ -29,6 +29,7 @@ import msgspec
 from msgspec.structs import replace
 
 from leaderlease.backoff import grown
+from leaderlease.controller.connections.news import News
 from leaderlease.controller.kube.apiserver import CONFLICT, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM, Json
@@ -42,7 +43,7 @@ PAUSE_FIRST_S: Final = 4.0
 PAUSE_MAX_S: Final = 16.0
 """Bounds of the backoff between a replica's attempts to become the outage reporter."""
 PERIOD_S: Final = 0.2
-"""How often the cached annotation is checked."""
+"""How often the cached annotation is checked while it is set, or this replica is blind."""
 RETRY_S: Final = 1.0
 """The retry delay after a write fails with a transient API server error."""
 SERVER_ERROR: Final = 500
@@ -123,7 +124,6 @@ class Reporter:
         self._is_refused = False
         """Whether the API server rejected the last attempt to write the annotation."""
         self._retry_s = -math.inf
-        self._unanswered_s = -math.inf
 
     @property
     def is_chosen(self) -> bool:
@@ -135,15 +135,17 @@ class Reporter:
         # The cache may already know that another replica has taken over.
         return self._state.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
 
-    async def run(self, is_blind: Callable[[], bool | None]) -> None:
+    async def run(self, is_blind: Callable[[], bool | None], news: News) -> None:
         """Take part in choosing the operator replica that reports a quorum outage, until the task is cancelled.
 
         ``is_blind`` returns whether this replica is unable to reach a majority, or None if it has not tried yet.
         """
         while True:
-            await asyncio.sleep(PERIOD_S)
             if (blind := is_blind()) is not None:
                 await self._step(is_blind=blind)
+            is_annotated = self._read_annotation(self._cache.get(LEADER_QUORUM, "", self._quorum))
+            has_majority = blind is False and is_blind() is False
+            await (news.wait() if has_majority and not is_annotated else asyncio.sleep(PERIOD_S))
 
     def _read_annotation(self, body: Json | None) -> str:
         return str(((body or {}).get("metadata", {}).get("annotations") or {}).get(self._annotation, ""))
@@ -154,12 +156,11 @@ class Reporter:
         if not is_blind:
             self._state = ReporterState()
             self._unopposed_s = math.inf
-        if not self._api.is_reachable:
-            self._unanswered_s = now_s
         if body is None:
             self._proceed_without_annotation(is_blind=is_blind)
             return
-        objection_s = max(OBJECTION_S, self._unanswered_s + OBJECTION_LONG_S - now_s)
+        unanswered_s = self._api.returned_s if self._api.is_reachable else now_s
+        objection_s = max(OBJECTION_S, unanswered_s + OBJECTION_LONG_S - now_s)
         found = self._read_annotation(body)
         state, wanted = decide(
             self._state, found, name=self._name, is_blind=is_blind, now_s=now_s, objection_s=objection_s

@@ -9,6 +9,7 @@ import asyncio
 import builtins
 import contextlib
 import copy
+import math
 import os
 import ssl
 import time
@@ -219,6 +220,8 @@ class Api:
         self._client.user_agent = f"leaderlease-operator/{__version__}"
         self._on_request = on_request
         self.is_reachable = True
+        self.returned_s = -math.inf
+        """When the API server last answered after it had not, on the monotonic clock."""
         """Whether the API server responded to the most recent request."""
         self._pause_until_s = 0.0
 
@@ -367,6 +370,8 @@ class Api:
             code = error.status
             raise
         finally:
+            if code and not self.is_reachable:
+                self.returned_s = time.monotonic()
             self.is_reachable = code != 0
             self._on_request(verb, kind.name, code)
 

@@ -20,7 +20,7 @@ class NoReporter:
 
     is_chosen = False
 
-    async def run(self, is_blind) -> None:
+    async def run(self, is_blind, news) -> None:
         pass
 
 
