@@ -190,10 +190,11 @@ def test_job_runs_once_per_tick_as_process_1_of_an_empty_image(runs: Runs, wrapp
     assert time.gmtime(int(first.stdout))[1:5] == (12, 31, 18, 15)
 
 
-def test_bad_variable_is_named(runs: Runs, container: Make) -> None:
-    code, _, err = end(start(runs, container(), LEADERLEASE_WAIT="soon"))
+@pytest.mark.parametrize(("variable", "word"), [("WAIT", "soon"), ("ONCEPER", "LEADERLEASE_ONCE_PER")])
+def test_bad_variable_is_named(runs: Runs, container: Make, variable: str, word: str) -> None:
+    code, _, err = end(start(runs, container(), **{f"LEADERLEASE_{variable}": "soon"}))
     assert code == 2
-    names(err, "LEADERLEASE_WAIT", "soon")
+    names(err, f"LEADERLEASE_{variable}", word)
 
 
 def test_openssl_configuration_of_the_image_is_ignored(

@@ -11,7 +11,7 @@ from leaderlease.controller.injection.places import container_path
 from leaderlease.controller.injection.singleton_probes import KINDS, wrap_probes
 from leaderlease.controller.injection.sizing import MIB, quantity
 from leaderlease.controller.kube.pods import containers_of, lease_names, singleton_container
-from leaderlease.controller.kube.resource import LABEL_INJECT, Json
+from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE, Json
 from leaderlease.conventions import singleton
 from leaderlease.conventions.singleton import DIRECTORY, MARKER
 from leaderlease.errors import ConfigError
@@ -65,6 +65,9 @@ def _check_program(pod: Json, container: Json, words: list[str]) -> None:
     if (names := lease_names(pod["metadata"])) != (pod["metadata"]["labels"][LABEL_INJECT],):
         why = f"{MARKER} holds one lease, but the pod asks for {', '.join(names) or 'none'}"
         _refuse(spec, container, f"{why}; name one, and only in the label {LABEL_INJECT}")
+    if LABEL_ROLE in pod["metadata"]["labels"]:
+        why = f"the operator sets the label {LABEL_ROLE}, so a standby would get requests, or leave its workload"
+        _refuse(spec, container, f"{why}; remove it from the pod and from matchLabels, and keep it only in the Service")
     if value_at(container, ("lifecycle", "postStart")):
         why = "a postStart hook would also run in a standby, where its failure kills the container"
         _refuse(spec, container, f"{why}; remove it, or move its work into a script after {MARKER}")
@@ -80,7 +83,10 @@ def about_program(container: Json) -> Iterator[str]:
     for name, share in SHARES.items():
         limit = value_at(container, ("resources", "limits", name))
         if 0 < (quantity(str(limit)) or 0) < LIMIT_MIN_MIB * MIB:
-            yield f"{where}: the wrapper needs {share} of the {name} limit {limit}: raise the limit by that much"
+            yield (
+                f"{where}: the wrapper needs {share} of the {name} limit {limit}: leave room for it; a limit of "
+                f"{LIMIT_MIN_MIB}Mi or more gets no warning"
+            )
     added, dropped = (
         {str(one).upper().removeprefix("CAP_") for one in list_at(container, ("securityContext", "capabilities", key))}
         for key in ("add", "drop")
@@ -92,7 +98,7 @@ def about_program(container: Json) -> Iterator[str]:
         )
     for kind in KINDS:
         if value_at(container, (kind, "grpc")):
-            yield f"{where}: the grpc {kind} only checks that the port is open: for more, use an exec probe"
+            yield f"{where}: the grpc {kind} only checks that the port is open: for more, use httpGet or exec"
 
 
 def add_wrapper(spec: Json, container: Json, *, copier: Json) -> None:

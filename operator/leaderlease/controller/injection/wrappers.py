@@ -13,6 +13,7 @@ from leaderlease.controller.injection.places import container_path
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.kube.pods import containers_of, lease_names, singleton_container
 from leaderlease.controller.kube.resource import ANNOTATION_SIDECAR, Json
+from leaderlease.conventions.singleton import MARKER
 from leaderlease.manifest.workloads import BadField, list_at
 
 PROGRAM: Final = "leaderlease"
@@ -48,7 +49,8 @@ def check_wrappers(pod: Json, *, namespace: str, endpoints: Collection[str]) -> 
                 raise BadField(
                     container_path(pod["spec"], container),
                     f"container {container.get('name')!r} uses `leaderlease run`, but a sidecar would take the lease, "
-                    f'so the command would never start: set the annotation {ANNOTATION_SIDECAR}: "false" on the pod',
+                    f'so the command would never start: set the annotation {ANNOTATION_SIDECAR}: "false" on the pod, '
+                    f"or write {MARKER} instead, which needs nothing in the image",
                 )
 
 

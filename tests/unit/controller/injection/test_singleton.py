@@ -9,6 +9,7 @@ from leaderlease.controller.injection.inject import inject, stand_by
 from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.injection.wrappers import check_wrappers
 from leaderlease.controller.kube.pods import application_container, sidecar_state
+from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE
 from leaderlease.conventions.singleton import MARKER, PROBE, WRAPPER, command
 from leaderlease.manifest.workloads import BadField
 from support.pods import INJECTION, Pod, make
@@ -141,6 +142,10 @@ def test_sleep_hook_stays() -> None:
         (marked(command=[f"{MARKER} /billing"]), ("'app'", "first word")),
         (marked(command=None, args=[MARKER, "/billing"]), ("'app'", "first word of command")),
         (marked(lifecycle={"postStart": {"exec": {"command": ["x"]}}}), ("'app'", "postStart", "remove")),
+        (
+            marked() | {"metadata": {"labels": {LABEL_INJECT: "a", LABEL_ROLE: "leader"}}},
+            ("'app'", "only in the Service"),
+        ),
         (make("a", {"containers": [PROGRAM]}, sidecar="true"), ("'app'", "remove", "leaderlease.dev/sidecar")),
         (make("a", {"containers": [PROGRAM]}, priority="1"), ("'app'", "remove", "LEADERLEASE_PRIORITY")),
         (marked(livenessProbe={"httpGet": {"port": "web"}}), ("'app'", "livenessProbe", "'web'", "none")),
