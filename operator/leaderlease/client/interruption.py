@@ -36,12 +36,14 @@ class Interruption:
     Attributes:
         cause: A noun phrase for the log.
         exit: The exit that is under way, if any.
+        is_planned: Whether nothing has gone wrong, so that the wait deserves no warning.
         limit_s: The longest wait. A lease that would need a longer one expires.
         logged: The kinds of warning that were given. All shards of a call share one interruption.
     """
 
-    def __init__(self, cause: str, ending: Exit | None = None) -> None:
+    def __init__(self, cause: str, ending: Exit | None = None, *, is_planned: bool = False) -> None:
         self.cause = cause
+        self.is_planned = is_planned
         self.exit = ending
         self.limit_s = math.inf if ending is None else ending.left_s
         self.logged: set[str] = set()

@@ -339,6 +339,16 @@ def test_handover_does_not_wait_for_a_coroutine_whose_loop_is_closed(start, admi
         call.close()
 
 
+def test_normal_close_waits_for_the_checked_time_without_a_warning(start, admin, name, caplog):
+    caplog.set_level(logging.INFO, "leaderlease")
+    leader = start()
+    leader.only(lambda: leader.lease.check(2))()
+    leader.close()
+    assert admin.get(name).holder is None
+    assert "waits up to" in caplog.text
+    assert warnings(caplog, name) == []
+
+
 def test_idle_candidate_does_not_poll(start, monkeypatch):
     """Only the client wakes up, to renew."""
     leader = start()

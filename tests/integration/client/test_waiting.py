@@ -1,9 +1,12 @@
 """Long-running clients log once why they are waiting, and reload renewed certificate files."""
 
+import asyncio
 import logging
+import math
 import ssl
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -81,6 +84,22 @@ async def test_waiting_candidate_warns_once_about_an_unresponsive_holder(
     (record,) = (record for record in caplog.records if record.levelno >= logging.WARNING)
     names(record.getMessage(), NAME, "bob", "term 7", "3580s", BOB.nonce, "leaderlease release")
     assert len(looks) == 2
+
+
+@pytest.mark.parametrize("is_granted", [False, True])
+async def test_call_is_told_that_it_waits_for_its_own_client_unless_it_has_just_won(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, is_granted: bool
+) -> None:
+    """In a busy application, the grant and the first look fall into one turn of the event loop."""
+    monkeypatch.setattr(waiting, "FIRST_LOOK_S", 0.0)
+    campaign = Mock(lease=Mock() if is_granted else None)
+    calls = waiting.Waiting(AsyncMock(return_value=None), NAME, lambda _: "alice")
+    calls.add(campaign, math.inf)
+    has_looked = asyncio.Event()
+    asyncio.get_running_loop().call_later(0, has_looked.set)
+    await has_looked.wait()
+    calls.remove(campaign)
+    assert ("not reentrant" in caplog.text) != is_granted
 
 
 async def test_client_warns_once_when_all_nodes_become_unreachable(
