@@ -43,7 +43,7 @@ class Ui(Program):
         super().__init__("leaderlease ui", folder / "ui.log")
         self.port = 0
         self._program = program
-        self._options = ["--endpoints", ",".join(endpoints), *map(str, options)]
+        self._options = [*(["--endpoints", ",".join(endpoints)] if endpoints else []), *map(str, options)]
 
     def __enter__(self) -> Self:
         self.start()

@@ -74,6 +74,10 @@ class Unavailable(KubectlError):
     exit_code = ConnectionFailed.exit_code
 
 
+class NoQuorum(Unavailable):
+    """The LeaderQuorum does not exist, as after an uninstallation."""
+
+
 class BadSettings(KubectlError):
     """The kubeconfig or the context cannot be used."""
 
