@@ -35,6 +35,7 @@ JOB_SUCCEEDED: Final = "JobSucceeded"
 JOB_FAILED: Final = "JobFailed"
 JOB_UNFINISHED: Final = "JobUnfinished"
 JOB_IN_FUTURE: Final = "JobInFuture"
+JOB_NOT_STARTED: Final = "JobNotStarted"
 
 # A lease that replaces a Kubernetes Lease.
 API_SERVER_ELECTS: Final = "ApiServerElects"

@@ -32,7 +32,7 @@ from leaderlease.diagnosis.seal import (
 )
 from leaderlease.diagnosis.sets import Parts, counted, is_seat, kind_of, provides
 from leaderlease.diagnosis.sidecars import SILENT
-from leaderlease.diagnosis.similar import similar_leases
+from leaderlease.diagnosis.similar import similar_leases, similar_words
 from leaderlease.diagnosis.stalls import unanswered
 from leaderlease.diagnosis.terms import combined
 from leaderlease.parsing.names import split_part
@@ -78,13 +78,16 @@ def explain(facts: Facts) -> Explanation:
     if facts.jobs:
         cause = replace(cause, message=f"{cause.message}; {_jobs_summary(facts.jobs)}")
     if job is not None or (spec is not None and (spec.keys or (facts.part and facts.parts is None))):
-        # Nothing is wrong with a pod that does not ask for this job or part, or for any key.
-        candidates = [(name, one) for name, one in candidates if one.reason != causes.UNKNOWN]
+        # Nothing is wrong with a pod that does not ask for this job or part, or for any key. Nor does it wait.
+        asking = {who.identity for who in facts.applicants or () if not who.refusal}
+        idle = (causes.UNKNOWN, causes.WAITING)
+        candidates = [(name, one) for name, one in candidates if one.reason not in idle or name in asking]
     holder = lease.holder if lease is not None and cause.reason == causes.HELD else None
     term = lease.term if lease is not None else 0
     terms = facts.terms
     if lease is not None and lease.is_in_lock_delay:
-        terms = (*terms, Term(term, "", ended_at_ms=lease.expired_at_ms, ended_by="expired"))
+        expiry = Term(term, "", ended_at_ms=lease.expired_at_ms, ended_by="expired", renewed_at_ms=lease.renewed_at_ms)
+        terms = (*terms, expiry)
     terms = combined(terms, term if holder is not None else None) if lease is not None else ()
     if holder is None and facts.parts is None:
         candidates = [(name, one) for name, one in candidates if one.reason != causes.HELD]
@@ -150,6 +153,9 @@ def _unread_cause(facts: Facts) -> Cause:
     has_answer = any(node.status or node.standing for node in facts.nodes)
     # Any other reported cause was written before the nodes failed.
     if reported is not None and reported.reason in causes.OUTAGES and not has_answer:
+        if reported.reason == causes.QUORUM_NOT_FOUND:
+            advice = "Install that quorum, or correct spec.quorum. To list the quorums"
+            return replace(reported, advice=advice, command=commands.kubectl(facts, "get", "leaderquorums"))
         command = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
         return replace(reported, advice="Read the conditions, and tell the quorum's administrator", command=command)
     if facts.nodes:
@@ -170,6 +176,8 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if lease.leader is not None:
         return _held(facts, lease, lease.leader, candidates)
     spec = lease.spec
+    if spec is None and facts.has_held_parts and not facts.is_managed:
+        return _not_declared(facts)
     lacks_seal = not facts.replaces and bool(_leases_to_seal(facts))
     if (spec is None and not lease.is_automatic) or (lacks_seal and facts.has_resource is False):
         return _not_declared(facts)
@@ -194,12 +202,11 @@ def _part_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     about_set = commands.own(facts, "why", facts.parent)
     if lease.leader is not None:
         return _held(facts, lease, lease.leader, candidates)
-    if spec is None:
+    if spec is None or not provides(spec, facts.name):
+        if mismatch := _what_is_provided(facts, spec):
+            advice = f"Correct the name where it is used, or look at {facts.parent}"
+            return Cause(causes.SET_MISMATCH, f"{facts.parent} {mismatch}", advice, about_set)
         return _not_declared(facts)
-    if not provides(spec, facts.name):
-        has = f"only the shards 0 to {spec.shards - 1}" if spec.shards else "no keys or shards: it is a single lease"
-        advice = f"Correct the name where it is used, or look at {facts.parent}"
-        return Cause(causes.SET_MISMATCH, f"{facts.parent} has {has}", advice, about_set)
     if lease.is_copy:
         message = "only the nodes know the holder of a key or shard"
         return Cause(causes.UNKNOWN, message, "Ask as a viewer of the quorum, or look at the set", about_set)
@@ -215,7 +222,35 @@ def _part_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
         return _electing(facts, waiting)
     if (job := job_of(facts)) is not None:
         return _despite(between_runs(job), candidates)
+    if facts.other_jobs:
+        return _despite(_not_started(facts), candidates)
+    if spec.keys and not lease.term:
+        message = "nobody holds or waits for this key, and no scheduled job with this name has started"
+        return _despite(Cause(causes.FREE, message), candidates)
     return _despite(Cause(causes.FREE, f"nobody holds or waits for this {'key' if spec.keys else 'seat'}"), candidates)
+
+
+def _what_is_provided(facts: Facts, spec: Spec | None) -> str:
+    """Return what the name above a part stands for instead, or an empty string if a set may be declared there.
+
+    With ``--auto-declare``, a single lease works without a declaration. A set in its place would refuse its candidates.
+    """
+    if spec is not None and spec.shards:
+        return f"has only the shards 0 to {spec.shards - 1}"
+    whole = facts.whole
+    if whole is not None and whole.leader is not None:
+        return f"is a single lease, and is held by {whole.leader.name}"
+    is_used = whole is not None and whole.is_automatic and whole.term > 0
+    return "is a single lease, without keys or shards" if spec is not None or is_used else ""
+
+
+def _not_started(facts: Facts) -> Cause:
+    """Return the state of a key that was never used, in a set of jobs."""
+    message = "no job with this name has ever started"
+    if similar := [f"{facts.parent}/{key}" for key in similar_words(facts.part, facts.other_jobs)]:
+        return _misspelt(facts, causes.JOB_NOT_STARTED, message, similar)
+    advice = "If it should have run, read the log of its scheduler. To list the jobs that have"
+    return Cause(causes.JOB_NOT_STARTED, message, advice, commands.own(facts, "why", facts.parent))
 
 
 def _set_cause(facts: Facts, lease: LeaseFacts, spec: Spec, candidates: Named) -> Cause:
@@ -399,6 +434,9 @@ def _not_declared(facts: Facts) -> Cause:
     if facts.part:
         message = f"the set {facts.parent} is not declared"
     similar = similar_leases(facts.parent, facts.names)
+    is_set = bool(facts.part) or facts.has_held_parts
+    if facts.has_held_parts:
+        message, similar = f"the set {facts.parent} is not declared, but some of its keys are still held", []
     stopped = next((one for one in facts.workloads if facts.short_name in one.leases and one.failure), None)
     if stopped is not None:
         message += f" (similar names: {', '.join(similar)})" if similar else ""
@@ -408,10 +446,14 @@ def _not_declared(facts: Facts) -> Cause:
     if facts.is_kubectl:
         replacing = "".join(f" and with replaces: {lease}" for lease in _leases_to_seal(facts)[:1])
         advice = f"Create a LeaderLease with this name{replacing}, or choose one of those that exist"
-        if facts.part:
+        if is_set:
             advice = f"Create the LeaderLease {facts.short_name} with keys or shards, or choose one of those that exist"
         return Cause(causes.NOT_DECLARED, message, advice, commands.kubectl(facts, "get", "leaderleases"))
-    if facts.part:
+    if facts.part and facts.whole is None:
+        # The command is not printed, because it would end a single lease of that name.
+        advice = "Declare it with --keys or --shards COUNT, unless that name is a single lease. To check"
+        return Cause(causes.NOT_DECLARED, message, advice, commands.own(facts, "why", facts.parent))
+    if is_set:
         advice = (
             f"Declare it, {RESTART}. For scheduled jobs, use a duration of {JOB_DURATION_S}s. "
             "For shards, replace --keys with --shards COUNT"

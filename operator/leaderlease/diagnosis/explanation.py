@@ -30,6 +30,7 @@ class Term(msgspec.Struct, frozen=True):
         ended_by: ``released``, ``transferred``, ``expired``, ``revoked`` or ``unknown``. Empty for the current term.
         leaderless_ms: The time without a leader before this term. After an expiry, it counts from the last renewal.
             None if the API server may have elected a leader meanwhile.
+        renewed_at_ms: The last renewal of a term that has expired. Nobody has led since then.
     """
 
     term: int
@@ -38,6 +39,7 @@ class Term(msgspec.Struct, frozen=True):
     ended_at_ms: int | None = None
     ended_by: str = ""
     leaderless_ms: int | None = None
+    renewed_at_ms: int | None = None
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True):

@@ -46,6 +46,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
         is_changing: Whether a grant has begun that no majority has confirmed yet.
         is_in_lock_delay: Whether the holder's time has run out, and the lock delay has not.
         expired_at_ms: When the lock delay began, on the wall clock, if that is known.
+        renewed_at_ms: The last renewal before that lock delay.
         remaining_ms: The time until the nodes grant the lease again, if that is known and limited.
         is_copy: Whether these facts come from the status of the LeaderLease, which may be out of date.
         is_idle: Whether this set is known to have granted nothing recently. Locks can be too short to be seen.
@@ -60,6 +61,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     is_changing: bool = False
     is_in_lock_delay: bool = False
     expired_at_ms: int | None = None
+    renewed_at_ms: int | None = None
     remaining_ms: int | None = None
     is_copy: bool = False
     is_idle: bool = False
@@ -244,6 +246,9 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         name: The lease, as ``namespace/name`` or ``namespace/name/part``.
         lease: None if the lease could not be read. A part has the declaration of its set.
         parts: The holders in a set, or in the set of a shard. None if they are unknown.
+        whole: For a part without a declaration, the lease that has the name of its set. None if it is unknown.
+        has_held_parts: Whether keys are held below a name without a declaration, as after a withdrawal.
+        other_jobs: For a key that was never used, the keys of the jobs in its set.
         record: The record of a scheduled job with this name. None if it is unknown.
         jobs: The jobs of a set of keys. None if they are unknown.
         wanted: The declaration that the LeaderLease asks for, if that is known.
@@ -273,6 +278,9 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     lease: LeaseFacts | None = None
     parts: Parts | None = None
+    whole: LeaseFacts | None = None
+    has_held_parts: bool = False
+    other_jobs: tuple[str, ...] = ()
     record: JobRecord | None = None
     jobs: dict[str, Job] | None = None
     wanted: Spec | None = None

@@ -6,7 +6,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.diagnosis.explanation import Term
-from leaderlease.wire.session import Transition
+from leaderlease.wire.session import LeaseInfo, Transition
 from leaderlease.wire.session.queries import ASKED
 
 TERMS_MAX: Final = 10
@@ -24,11 +24,25 @@ def terms_in(transitions: Iterable[Transition]) -> Iterator[Term]:
         if one.kind in _STARTS:
             yield Term(one.term, holder, acquired_at_ms=one.at_ms, leaderless_ms=one.leaderless_ms)
         elif one.kind in _ENDS:
-            yield Term(one.term, holder, ended_at_ms=one.at_ms if one.is_on_time else None, ended_by=one.kind)
+            ended_at_ms = one.at_ms if one.is_on_time else None
+            yield Term(one.term, holder, ended_at_ms=ended_at_ms, ended_by=one.kind, renewed_at_ms=last_renewal(one))
         else:
             yield Term(one.term, holder)
         if one.kind == "transferred":
             yield Term(one.term - 1, "", ended_at_ms=one.at_ms, ended_by=one.kind)
+
+
+def last_renewal(state: Transition | LeaseInfo, *, now_ms: int = 0) -> int | None:
+    """Return when a holder whose time has run out last renewed, on the wall clock, or None.
+
+    Args:
+        state: An expiry, or a lease in its lock delay that was read at ``now_ms``.
+    """
+    if isinstance(state, Transition):
+        return None if state.silent_ms is None else state.at_ms - state.silent_ms
+    if not state.is_in_lock_delay:
+        return None
+    return now_ms + (state.remaining_ms or 0) - state.lock_delay_ms - (state.duration_ms or 0)
 
 
 def combined(parts: Iterable[Term], current: int | None) -> tuple[Term, ...]:
@@ -43,7 +57,7 @@ def combined(parts: Iterable[Term], current: int | None) -> tuple[Term, ...]:
         terms[part.term] = _joined(terms.get(part.term, part), part)
     return tuple(
         # One node may have seen the current term expire, although a majority still renews it.
-        replace(term, ended_at_ms=None, ended_by="")
+        replace(term, ended_at_ms=None, ended_by="", renewed_at_ms=None)
         if number == current
         else replace(term, ended_by=term.ended_by or UNKNOWN_END)
         for number, term in sorted(terms.items(), reverse=True)[:TERMS_MAX]
@@ -59,4 +73,5 @@ def _joined(known: Term, other: Term) -> Term:
         ended_at_ms=end.ended_at_ms,
         ended_by=end.ended_by,
         leaderless_ms=other.leaderless_ms if known.leaderless_ms is None else known.leaderless_ms,
+        renewed_at_ms=known.renewed_at_ms or other.renewed_at_ms,
     )

@@ -6,11 +6,11 @@ from msgspec.structs import replace
 from leaderlease.diagnosis.candidates import OWNERS_MAX
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Leader
-from leaderlease.diagnosis.facts import LeaseFacts, PodFacts
+from leaderlease.diagnosis.facts import LeaseFacts, PodFacts, SidecarReport
 from leaderlease.diagnosis.sets import Parts
 from leaderlease.diagnosis.sidecars import parse_report
 from leaderlease.wire.session import Applicant, Spec
-from unit.diagnosis.test_explain import VACANT, explained, pod
+from unit.diagnosis.test_explain import HELD, VACANT, explained, pod
 
 SHARDS = LeaseFacts(spec=Spec(3_000, source="kubernetes", shards=4))
 KEYS = LeaseFacts(spec=Spec(3_000, source="kubernetes", keys=True))
@@ -109,3 +109,20 @@ def test_key_is_not_called_free_without_the_nodes() -> None:
 def test_command_for_a_part_names_the_leaderlease_of_its_set() -> None:
     paused = LeaseFacts(spec=replace(KEYS.spec, mode="Paused"))
     assert "leaderlease billing " in explained(name="shop/billing/a", lease=paused).command
+
+
+def test_advice_for_a_pod_that_asks_for_a_set_spares_the_leader_of_a_single_lease() -> None:
+    advice = explained(pod(), pod("web-1", sets=AS_SHARDS), lease=HELD).advice
+    assert advice.startswith("In the annotations of the pod template, remove billing")
+
+
+def test_key_lists_only_the_sidecars_that_have_asked_for_it() -> None:
+    pods = (pod(f"web-{number}", sets=AS_LOCKS, report=SidecarReport()) for number in range(4))
+    held = replace(KEYS, holder=Leader("web-0", "uid-web-0"), term=1)
+    found = explained(*pods, name="shop/billing/a", lease=held, applicants=(Applicant("web-2", "uid-web-2"),))
+    assert [(one.name, one.reason) for one in found.candidates] == [("web-0", "Held"), ("web-2", "Waiting")]
+
+
+def test_no_set_is_advised_while_the_use_of_its_name_is_unknown() -> None:
+    found = explained(name="shop/other/a", lease=LeaseFacts(spec=None), has_resource=None, is_kubectl=False)
+    assert found.command == "leaderlease why shop/other"

@@ -19,7 +19,7 @@ def name_refusal(name: str, spec: Spec | None, *, is_pod: bool, is_job: bool = F
         fields = f"keys and leaseDuration {JOB_DURATION_S}s" if is_job else "keys or shards"
         options = f"--keys --duration {JOB_DURATION_S}s" if is_job else "--keys (or --shards N)"
         how = f"create the LeaderLease {parent} with {fields}" if is_pod else f"leaderlease declare {parent} {options}"
-        text = f"{name} is not declared; declare its set first: {how}"
+        text = f"{name} is not declared; unless {parent} is used as a single lease, declare its set first: {how}"
         return Refusal(CauseCode.NOT_DECLARED, text) if part else None
     if spec.keys and not part:
         text = f"{name} is a set of keys, not a single lease; acquire {name}/KEY"

@@ -415,7 +415,13 @@ class ChosenValues:
             self._stats.expired += 1
         estimate_ms = now_ms - view.ended_at_ms if is_late else None
         self._emit(
-            name, view, kind="resync" if is_missed else kind, holder=None, leaderless_ms=estimate_ms, late_ms=late_ms
+            name,
+            view,
+            kind="resync" if is_missed else kind,
+            holder=None,
+            leaderless_ms=estimate_ms,
+            late_ms=late_ms,
+            silent_ms=now_ms - view.ended_at_ms if kind == "expired" and not is_late else None,
         )
 
     def _count_grant(self, name: str, reason: str) -> None:
@@ -448,6 +454,7 @@ class ChosenValues:
         holder: Holder | None,
         leaderless_ms: int | None = None,
         late_ms: int = 0,
+        silent_ms: int | None = None,
     ) -> None:
         if view.history:
             # All of a lease's transitions share one string.
@@ -461,6 +468,7 @@ class ChosenValues:
             at_ms=self._wall_ms() - late_ms if late_ms else self._wall_ms(),
             leaderless_ms=leaderless_ms,
             is_unconfirmed=view.is_unconfirmed,
+            silent_ms=silent_ms,
         )
         # A tuple: there is one of these for every lease, and the garbage collector would visit each list.
         view.history = (*(view.history or ())[1 - HISTORY_MAX :], transition)

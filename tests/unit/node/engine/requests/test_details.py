@@ -102,8 +102,11 @@ def test_time_without_a_leader_counts_from_the_last_renewal_of_an_expired_lease(
     cluster = Cluster()
     renew_for(cluster, holding(cluster, duration_ms=1_000), 900, period_ms=300)
     cluster.run(2_000)
+    *_, expiry = details(cluster).transitions
     holding(cluster, who=BOB)
-    assert gaps(cluster) == [None, 2_300]
+    *_, grant = details(cluster).transitions
+    assert grant.at_ms - (expiry.at_ms - expiry.silent_ms) == grant.leaderless_ms
+    assert gaps(cluster) == [None, 2_310]
 
 
 def test_time_without_a_leader_is_unknown_to_a_node_that_has_restarted_since() -> None:
