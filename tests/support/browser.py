@@ -4,7 +4,10 @@ Playwright runs an event loop in the calling thread. So a module that uses it ha
 """
 
 import contextlib
+import shlex
 import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -85,3 +88,13 @@ def assert_fits(page: Page) -> None:
 def row_of(page: Page, name: str) -> Locator:
     """Return a lease's row in the list."""
     return page.locator(f'.list-row[data-name="{name}"]')
+
+
+def run_shown_command(part: Locator) -> None:
+    """Copy the command that a part of the page shows, and run it. It must succeed."""
+    page = part.page
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    part.get_by_role("button", name="Copy").click()
+    expect(part.get_by_role("button", name="Copied")).to_be_visible()
+    words = shlex.split(page.evaluate("navigator.clipboard.readText()"))
+    subprocess.run([sys.executable, "-m", *words], check=True, timeout=PATIENCE_S)

@@ -39,7 +39,7 @@ class Directory:
     @property
     def endpoints(self) -> tuple[str, ...]:
         """The given endpoints, and then the further ones."""
-        return tuple(dict.fromkeys((*self._given.endpoints, *self._found.values())))
+        return tuple(dict.fromkeys((*self._given.endpoints, *sorted(self._found.values()))))
 
     @property
     def connection(self) -> Connection:

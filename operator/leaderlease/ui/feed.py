@@ -8,6 +8,7 @@
 - A request that the nodes have refused is not repeated, because they count refusals.
 - The parts of a set are counted with each list. They are not watched, because keys can change at any rate.
 - So are the jobs, with one request for all sets. Only the counts go into the table.
+- Each node knows only its own candidates. So after each list, the other nodes are asked for theirs.
 - A frozen node sends no changes. So the table is not current while its node is late, or too many others are.
 """
 
@@ -24,11 +25,12 @@ from msgspec.structs import replace
 from leaderlease.client.sdk import Client
 from leaderlease.diagnosis.jobs import FAILED, UNFINISHED, read_jobs
 from leaderlease.diagnosis.sets import read_parts
+from leaderlease.diagnosis.terms import last_renewal
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.parsing.names import split_part
 from leaderlease.paxos.majority import majority
 from leaderlease.ui.probe import Probe
-from leaderlease.ui.table import LEASES_MAX, JobCounts, Row, SetRow, Table
+from leaderlease.ui.table import LEASES_MAX, JobCounts, KeyRow, Row, SetRow, Table
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
 from leaderlease.wire.spec import Spec
 
@@ -41,13 +43,13 @@ LIST_PAUSE_FACTOR: Final = 30
 """The pause after a list is this many times as long as the list took, to limit the load on the node."""
 WITNESS_TIMEOUT_S: Final = 10.0
 """How long the first list waits for that of another node."""
+CANDIDATES_TIMEOUT_S: Final = 3.0
+"""How long each list waits for the candidates of another node."""
 READS_MAX: Final = 100
 """Maximum number of leases that one list reads from a majority. The others keep their rows."""
 SETS_MAX: Final = 200
 SETS_AT_ONCE_MAX: Final = 8
 """Maximum number of sets whose parts one list counts: in all, and concurrently. The others show only their kind."""
-OWNERS_MAX: Final = 16
-"""Maximum number of holders that the row of a set names."""
 
 
 class TableFeed:
@@ -127,15 +129,19 @@ class TableFeed:
         has_witnesses = len(steady) >= majority(source.last.members_total)
         return source if has_witnesses or all(probe.is_tried for probe in self._probes) else None
 
-    def _witnesses(self, status: NodeStatus) -> list[Client]:
-        """Return the sessions at other nodes that make a majority together with this one, as far as there are any."""
+    def _others(self, status: NodeStatus) -> list[Client]:
+        """Return a session at each other node of the cluster that answers."""
         others = {
             other.member: probe.client
             for probe in self._probes
             if (other := probe.status) is not None and probe.client is not None
             if other.cluster == status.cluster and other.member != status.member
         }
-        return list(others.values())[: majority(status.members_total) - 1]
+        return list(others.values())
+
+    def _witnesses(self, status: NodeStatus) -> list[Client]:
+        """Return the sessions at other nodes that make a majority together with this one, as far as there are any."""
+        return self._others(status)[: majority(status.members_total) - 1]
 
     async def _list_without_majority(self) -> None:
         """Fill an empty table with what any node knows, so that the page can show the last known holders."""
@@ -153,10 +159,13 @@ class TableFeed:
             while True:
                 began_s = time.monotonic()
                 self._needs_list.clear()
-                await self._list(client, status.cluster, self._witnesses(status) if self._listed is None else ())
+                witnesses = self._witnesses(status) if self._listed is None else ()
+                own = await self._list(client, status.cluster, witnesses)
                 self._listed = (probe, since_s)
                 self.failure = ""
-                await self._pause(time.monotonic() - began_s)
+                took_s = time.monotonic() - began_s
+                await self._list_candidates(own, self._others(status))
+                await self._pause(took_s)
 
         # The watch starts first, so that no change falls between it and the list.
         tasks = [asyncio.create_task(self._watch(client)), asyncio.create_task(list_repeatedly())]
@@ -187,13 +196,16 @@ class TableFeed:
             if change.kind != "state" and _progress(change) >= (known.term, not known.holder):
                 self._table.put(_changed(known, change))
 
-    async def _list(self, client: Client, cluster: str, witnesses: Sequence[Client] = ()) -> None:
+    async def _list(self, client: Client, cluster: str, witnesses: Sequence[Client] = ()) -> list[LeaseInfo]:
+        """Update the table, and return the node's own list."""
         table = self._table
         if self._cluster not in ("", cluster):
             for name in list(table.rows):
                 table.remove(name)
         version = table.version
-        infos: dict[str, LeaseInfo | None] = {info.name: info for info in await self._recent(client)}
+        listed = await self._recent(client)
+        now_ms = round(time.time() * 1_000)
+        infos: dict[str, LeaseInfo | None] = {info.name: info for info in listed}
         for other in chain.from_iterable(await asyncio.gather(*map(self._ask_witness, witnesses))):
             own = infos.get(other.name)
             if own is None or _progress(own) < _progress(other):
@@ -211,10 +223,22 @@ class TableFeed:
             if known is not None and (name in kept or table.version_of(name) > version):
                 table.put(_with_settings(known, info, spec, sets.get(name), jobs.get(name)))
             elif info is not None or spec is not None or name in jobs:
-                table.put(_with_settings(_listed(name, info, known), info, spec, sets.get(name), jobs.get(name)))
+                row = _listed(name, info, known, now_ms=now_ms)
+                table.put(_with_settings(row, info, spec, sets.get(name), jobs.get(name)))
             elif known is not None:
                 table.remove(name)
         self._cluster = cluster
+        return listed
+
+    async def _list_candidates(self, own: list[LeaseInfo], others: Sequence[Client]) -> None:
+        lists = await asyncio.gather(*(self._ask_witness(client, CANDIDATES_TIMEOUT_S) for client in others))
+        waiting: defaultdict[str, list[str]] = defaultdict(list)
+        for info in chain(own, *lists):
+            if info.candidates:
+                waiting[info.name] += info.candidates
+        for row in list(self._table.rows.values()):
+            if (names := tuple(sorted(waiting.get(row.name, ())))) != row.waiting:
+                self._table.put(replace(row, waiting=names))
 
     def _is_behind(self, name: str, info: LeaseInfo | None, version: int) -> bool:
         known = self._table.rows.get(name)
@@ -226,9 +250,9 @@ class TableFeed:
         """List the leases without the vacant ones that are only on disk. They could crowd out those that are held."""
         return await client.list(self.prefix, recent=True)
 
-    async def _ask_witness(self, client: Client) -> list[LeaseInfo]:
+    async def _ask_witness(self, client: Client, timeout_s: float = WITNESS_TIMEOUT_S) -> list[LeaseInfo]:
         with contextlib.suppress(LeaderLeaseError, TimeoutError):
-            async with asyncio.timeout(WITNESS_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 return await self._recent(client)
         return []
 
@@ -261,9 +285,16 @@ async def _count_parts(client: Client, specs: dict[str, Spec]) -> dict[str, SetR
 
     async def count(name: str) -> None:
         parts = await read_parts(client, name, specs[name])
-        owners = tuple(parts.ranked()[:OWNERS_MAX])
-        rows[name] = replace(
-            rows[name], held=parts.held, owners=owners, has_more=parts.has_more, by_shard=parts.by_shard
+        keys = (
+            KeyRow(split_part(info.name)[1], _leader(info), info.term, info.acquired_at_ms) for info in parts.first_keys
+        )
+        rows[name] = SetRow(
+            shards=specs[name].shards,
+            held=parts.held,
+            owners=tuple(parts.ranked()),
+            has_more=parts.has_more,
+            by_shard=parts.by_shard,
+            keys=tuple(keys),
         )
 
     for first in range(0, len(names), SETS_AT_ONCE_MAX):
@@ -287,18 +318,23 @@ def _progress(info: LeaseInfo | Transition) -> tuple[int, bool]:
 
 
 def _changed(known: Row, change: Transition) -> Row:
-    since_ms = change.at_ms if change.is_on_time else 0
-    return replace(known, holder=_leader(change), term=change.term, since_ms=since_ms, is_in_lock_delay=False)
+    holder = _leader(change)
+    since_ms = last_renewal(change) or (change.at_ms if change.is_on_time else 0)
+    waiting = tuple(name for name in known.waiting if name != holder)
+    return replace(known, holder=holder, term=change.term, since_ms=since_ms, is_in_lock_delay=False, waiting=waiting)
 
 
-def _listed(name: str, info: LeaseInfo | None, known: Row | None) -> Row:
+def _listed(name: str, info: LeaseInfo | None, known: Row | None, *, now_ms: int) -> Row:
+    waiting = known.waiting if known is not None else ()
     if info is None:
-        return Row(name)
+        return Row(name, waiting=waiting)
     holder = _leader(info)
-    since_ms = info.acquired_at_ms if holder else 0
+    since_ms = info.acquired_at_ms if holder else last_renewal(info, now_ms=now_ms) or 0
     if known is not None and (known.term, known.holder) == (info.term, holder):
         since_ms = known.since_ms or since_ms
-    return Row(name, holder=holder, term=info.term, since_ms=since_ms, is_in_lock_delay=info.is_in_lock_delay)
+    return Row(
+        name, holder=holder, term=info.term, since_ms=since_ms, is_in_lock_delay=info.is_in_lock_delay, waiting=waiting
+    )
 
 
 def _with_settings(

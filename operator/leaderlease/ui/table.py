@@ -17,15 +17,25 @@ BATCH_ROWS_MAX: Final = 2_000
 """Maximum number of changes in one response."""
 
 
+class KeyRow(msgspec.Struct, frozen=True, gc=False):
+    """A held key. ``since_ms`` is the wall-clock time of its grant, or 0."""
+
+    key: str
+    holder: str
+    term: int
+    since_ms: int
+
+
 class SetRow(msgspec.Struct, frozen=True, gc=False):
     """What the row of a set shows in place of a holder.
 
     Attributes:
         shards: 0 for a set of keys.
         held: The number of held shards or keys, or None if they were not counted.
-        owners: The first holders, each with its count.
+        owners: The holders, each with its count.
         has_more: Whether further keys were not counted.
         by_shard: The owner of each shard, or an empty string.
+        keys: The first of the held keys.
     """
 
     shards: int
@@ -33,6 +43,7 @@ class SetRow(msgspec.Struct, frozen=True, gc=False):
     owners: tuple[tuple[str, int], ...] = ()
     has_more: bool = False
     by_shard: tuple[str, ...] = ()
+    keys: tuple[KeyRow, ...] = ()
 
 
 class JobCounts(msgspec.Struct, frozen=True, gc=False):
@@ -53,8 +64,10 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
     Attributes:
         term: 0 if the lease has never been held. A term is at most ``TERM_MAX``, so it is exact in JavaScript.
-        since_ms: The wall-clock time at which the holder was granted the lease, or lost it. 0 if unknown.
+        since_ms: The wall-clock time at which the holder was granted the lease, released it, or last renewed it before
+            it expired. 0 if unknown.
         duration_ms: None for a permanent lock, and 0 if unknown.
+        waiting: The candidates that wait at any node that has answered.
     """
 
     name: str
@@ -66,6 +79,7 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     is_in_lock_delay: bool = False
     parts: SetRow | None = None
     jobs: JobCounts | None = None
+    waiting: tuple[str, ...] = ()
 
 
 class FirstStep(msgspec.Struct, frozen=True):

@@ -1,5 +1,6 @@
 """The views "Leases" and "Quorum" in Chromium, against real nodes that work."""
 
+import contextlib
 import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -13,7 +14,7 @@ from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
 from leaderlease.ui.table import BATCH_ROWS_MAX
-from support.browser import NARROW, assert_accessible, assert_fits, row_of
+from support.browser import NARROW, assert_accessible, assert_fits, row_of, run_shown_command
 from support.commands import Candidate
 from support.ui import Ui
 from support.waiting import PATIENCE_S
@@ -72,6 +73,7 @@ def test_open_lease_follows_a_failover(page: Page, ui: Ui, quorum: LocalQuorum, 
     with Candidate(",".join(quorum.endpoints), "jobs/failover", "carol", "10m") as carol:
         candidates = page.get_by_role("group", name="Candidates").locator("tbody tr")
         expect(candidates).to_have_text([re.compile("bobHeld"), re.compile("carolWaiting")])
+        expect(row_of(page, "jobs/failover").locator(".waiting")).to_have_text("1")
         lease.release()
         carol.wait()
         terms = page.get_by_role("group", name="Terms").locator("tbody tr")
@@ -131,6 +133,97 @@ def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
     expect(page.get_by_role("heading", name="Quorum")).to_be_focused()
     page.keyboard.press("Tab")
     expect(page.get_by_role("group", name="Members", exact=True)).to_be_focused()
+
+
+def test_keys_do_what_the_footer_says(page: Page, ui: Ui, client: blocking.Client) -> None:
+    client.declare("enter/locks", keys=True, duration="10m")
+    client.acquire("enter/locks/a", "alice")
+    page.goto(ui.url)
+    expect(row_of(page, "enter/locks")).to_be_visible()
+    page.keyboard.press("ArrowDown")
+    expect(active_row(page).locator(".name")).to_have_text(listed(page).nth(1).text_content())
+    for typed, opened in (("vacant", "shop/vacant"), ("enter/locks/a", "enter/locks/a"), ("shop/new", "shop/new")):
+        page.keyboard.type(f"/{typed}")
+        expect(page.get_by_role("searchbox")).to_have_value(typed)
+        page.keyboard.press("Enter")
+        expect(page.locator("#lease-name")).to_have_text(opened)
+
+
+@pytest.mark.slow
+def test_candidates_of_all_nodes_are_counted(page: Page, ui: Ui, quorum: LocalQuorum, client: blocking.Client) -> None:
+    client.acquire("queue/billing", "alice", duration="10m")
+    page.goto(ui.url)
+    cell = row_of(page, "queue/billing").locator(".waiting")
+    with contextlib.ExitStack() as candidates:
+        for number, endpoint in enumerate(quorum.endpoints):
+            candidates.enter_context(Candidate(endpoint, "queue/billing", f"standby-{number}"))
+        expect(cell).to_have_text("3")
+        page.get_by_role("searchbox").fill("standby-2")
+        expect(listed(page)).to_have_text(["queue/billing"])
+        page.get_by_role("searchbox").fill("queue/")
+    expect(cell).to_have_text("–")
+
+
+def expect_whole_end(name: Locator, end: str) -> None:
+    """Check that a name is too long for its place, and that nothing covers its end."""
+    expect(name.locator(".tail")).to_contain_text(end)
+    assert name.locator(".front").evaluate("front => front.scrollWidth > front.clientWidth")
+    assert name.evaluate("name => name.scrollWidth - name.clientWidth") == 0
+
+
+def test_long_names_lose_their_middle(page: Page, ui: Ui, client: blocking.Client) -> None:
+    name = "long-payments-production/settlement-reconciliation-scheduler-eu-west-1"
+    pod = "settlement-reconciliation-scheduler-7c9d5b6f4d-"
+    client.acquire(name, f"{pod}x2lqp", duration="10m")
+    client.declare("long/shards", shards=2, duration="10m")
+    for shard, end in enumerate(("x2lqp", "h8tzw")):
+        client.acquire(f"long/shards/{shard}", pod + end)
+    page.goto(f"{ui.url}#/leases/{name}")
+    expect_whole_end(row_of(page, name).locator(".name"), "eu-west-1")
+    expect_whole_end(row_of(page, name).locator(".holder"), "x2lqp")
+    expect_whole_end(page.locator(".timeline .lane").first, "x2lqp")
+    assert page.get_by_role("group", name="Terms").evaluate("table => table.scrollWidth - table.clientWidth") == 0
+    expect(row_of(page, "long/shards").locator(".holder")).to_have_text("sett…d-h8tzw (1), sett…d-x2lqp (1)")
+
+
+def test_time_without_a_leader_grows_from_the_last_renewal(page: Page, ui: Ui, client: blocking.Client) -> None:
+    """It does so during the lock delay, after it, and when the next term has begun."""
+    name = "crash/billing"
+    client.declare(name, duration="3s", lock_delay="6s")
+    page.goto(f"{ui.url}#/leases/{name}")
+    expect(row_of(page, name)).to_be_visible()
+    lease = client.acquire(name, "alice")
+    client.let_expire(lease)
+    for reason, least_s in (("LockDelay", 3), ("NoCandidate", 9)):
+        expect(page.locator(".reason")).to_have_text(reason)
+        assert seconds(page.locator(".timeline .gap")) >= least_s - 1
+    expect(row_of(page, name).locator(".state")).to_have_text("Vacant")
+    assert seconds(row_of(page, name).locator(".age")) >= 8
+    (expired,) = ui.why(name, "NoCandidate")["transitions"]
+    client.acquire(name, "bob")
+    held, _ = ui.why(name, "Held")["transitions"]
+    assert held["acquired_at_ms"] - expired["renewed_at_ms"] == pytest.approx(held["leaderless_ms"], abs=1_000)
+
+
+def seconds(element: Locator) -> int:
+    minutes, rest = re.fullmatch(r"(?:(\d+) min ?)?(?:(\d+) s)?", element.text_content()).groups("0")
+    return 60 * int(minutes) + int(rest)
+
+
+def test_key_of_a_single_lease_gets_no_advice_to_declare_a_set(page: Page, ui: Ui, client: blocking.Client) -> None:
+    page.goto(f"{ui.url}#/leases/shop/billing/0")
+    expect(page.locator(".message")).to_have_text("shop/billing is a single lease, and is held by bob")
+    expect(page.locator(".command")).to_contain_text("leaderlease why shop/billing ")
+
+
+def test_empty_quorum_has_a_command_that_leads_to_the_first_lease(page: Page, tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path, 1, auto_declare=False) as quorum, Ui(tmp_path, quorum.endpoints) as ui:
+        page.goto(ui.url)
+        expect(page.get_by_role("heading", name="There are no leases yet")).to_be_visible()
+        assert_accessible(page)
+        run_shown_command(page.locator("#list-empty"))
+        expect(listed(page)).to_have_text(["demo/first"])
+        expect(page.locator("#list-empty")).to_be_hidden()
 
 
 def test_markup_in_the_name_of_a_holder_stays_text(page: Page, ui: Ui, client: blocking.Client) -> None:

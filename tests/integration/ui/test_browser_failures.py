@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
-from support.browser import assert_accessible, row_of
+from support.browser import NARROW, assert_accessible, assert_fits, row_of, run_shown_command
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
@@ -97,6 +97,37 @@ def test_page_follows_the_loss_of_one_node_then_of_all_and_their_return(
         quorum.start_node(node)
     expect_leader(page, "bob")
     expect(tiles).to_have_text(["Available", "3 of 3", "1", "1"])
+
+
+def test_page_that_starts_during_an_outage_follows_the_members_and_names_them(
+    page: Page, quorum: LocalQuorum, tmp_path: Path
+) -> None:
+    """Its only endpoint fails before the others are back, so only their earlier announcement leads to them."""
+    first, *others = quorum.nodes
+    for node in others:
+        quorum.kill(node)
+    with Ui(tmp_path, [first.endpoint]) as ui:
+        page.goto(f"{ui.url}#/leases/{NAME}")
+        expect(page.locator("#pulse")).to_have_text("No majority")
+        expect(page.locator("#banner code")).to_contain_text(f"--endpoints={first.endpoint}")
+        quorum.kill(first)
+        expect(page.locator("#pulse")).to_have_text("No node answers")
+        for node in others:
+            quorum.start_node(node)
+        expect(page.locator("#pulse")).to_contain_text("2 of 3 members")
+        expect(page.locator(".reason")).to_have_text("NoCandidate")
+        for node in quorum.nodes:
+            expect(page.locator("#lease .command")).to_contain_text(node.endpoint)
+        run_shown_command(page.locator("#lease"))
+
+
+def test_narrow_window_shows_a_degraded_quorum(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+    quorum.kill(quorum.nodes[0])
+    page.goto(ui.url)
+    for size in ({"width": 700, "height": 800}, NARROW):
+        page.set_viewport_size(size)
+        expect(page.get_by_text("2 of 3 members, tolerates 0 failures")).to_be_in_viewport(ratio=1)
+        assert_fits(page)
 
 
 def test_page_is_out_of_date_while_its_server_hangs_or_is_gone_and_reconnects(

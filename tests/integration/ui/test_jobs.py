@@ -20,7 +20,7 @@ from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S
 
 if TYPE_CHECKING:
-    from playwright.sync_api import Page
+    from playwright.sync_api import Browser, Page
 
 MARKUP = "<img src=x>"
 STARTED = 1
@@ -106,12 +106,37 @@ def test_failed_job_is_found_from_the_first_screen(page: Page, ui: Ui) -> None:
     expect(table.get_by_role("link")).to_have_text(["report", "mails", "early", "import", "backup"])
     expect(table.locator(".badge")).to_have_text(["Failed", "Unfinished", "In the future", "Running", "Succeeded"])
     expect(table.locator("tbody td:last-child")).to_contain_text(["ago", "Never", "ago", "Never", "ago"])
-    expect(page.locator(".verdict.warn")).to_be_visible()
+    expect(page.locator(".verdict.warn .reason")).to_have_text(marks[0])
     assert_accessible(page)
     page.set_viewport_size(NARROW)
     assert_fits(page)
     table.get_by_role("link", name="report").click()
     expect(page.locator(".verdict")).to_contain_text(f"Read the log of {MARKUP}")
+
+
+def test_job_at_rest_lacks_no_leader_and_has_one_named_time_zone(browser: Browser, ui: Ui, quorum: LocalQuorum) -> None:
+    from playwright.sync_api import expect
+
+    with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
+        for _ in range(2):
+            client.acquire("rest/report", "web-0").release()
+    record(quorum, {"rest/report": SUCCEEDED})
+    with browser.new_context(timezone_id="Asia/Kolkata") as context:
+        page = context.new_page()
+        page.goto(f"{ui.url}#/leases/rest/report")
+        expect(page.locator(".reason")).to_have_text("JobSucceeded")
+        expect(page.locator(".timeline .lane")).to_have_text(["web-0", "Not running"])
+        expect(page.locator(".timeline .gap")).to_have_count(0)
+        began_s = ui.why("rest/report", "JobSucceeded")["transitions"][0]["acquired_at_ms"] // 1_000
+        expect(page.get_by_role("group", name="Terms")).to_contain_text(time.strftime("%T UTC", time.gmtime(began_s)))
+        page.get_by_role("searchbox").fill("rest/")
+        expect(page.locator(".list-body .state")).to_have_text(["1 job"])
+        expect(page.get_by_role("radio", name="No leader 0")).to_be_attached()
+
+
+def test_job_that_has_never_started_is_not_called_free(ui: Ui) -> None:
+    answer = ui.why("shop/sound/bakcup", "JobNotStarted")
+    assert answer["message"].endswith("similar names: shop/sound/backup")
 
 
 @pytest.mark.slow

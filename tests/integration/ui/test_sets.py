@@ -7,7 +7,7 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.ui.feed import OWNERS_MAX, SETS_MAX
+from leaderlease.ui.feed import SETS_MAX
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S
 
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from playwright.sync_api import Page
 
 MARKUP = "<img src=x>"
+KEYS = 17
+"""One more than the holders that the page names in a row."""
 
 
 @pytest.fixture(scope="module")
@@ -24,7 +26,7 @@ def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
         made.declare("shop/idle", keys=True)
         made.declare("shop/jobs", keys=True, duration="10m")
         made.declare("shop/queues", shards=16, duration="10m")
-        for key in range(OWNERS_MAX + 1):
+        for key in range(KEYS):
             made.acquire(f"shop/jobs/{key}", f"worker-{key}")
         for part in ("seat-0", *range(15)):
             made.acquire(f"shop/queues/{part}", "alice" if part else MARKUP)
@@ -33,14 +35,29 @@ def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
 
 def test_set_has_one_row_with_its_counts(ui: Ui, client: blocking.Client) -> None:
     tab = Tab(ui)
-    counts = {"shop/idle": 0, "shop/jobs": OWNERS_MAX + 1, "shop/queues": 15}
+    counts = {"shop/idle": 0, "shop/jobs": KEYS, "shop/queues": 15}
     tab.until(
         "live", lambda: {name: row["parts"]["held"] for name, row in tab.leases.items() if "shop" in name} == counts
     )
     assert tab.leases["shop/queues"]["parts"]["owners"] == [["alice", 14], [MARKUP, 1]]
     assert tab.leases["shop/queues"]["parts"]["by_shard"] == [MARKUP, *["alice"] * 14, ""]
-    assert len(tab.leases["shop/jobs"]["parts"]["owners"]) == OWNERS_MAX
+    assert len(tab.leases["shop/jobs"]["parts"]["owners"]) == KEYS
     assert ui.why("shop/jobs/3", "Held")["holder"]["name"] == "worker-3"
+
+
+def test_set_is_found_by_any_holder_and_lists_its_held_keys(page: Page, ui: Ui, client: blocking.Client) -> None:
+    from playwright.sync_api import expect
+
+    page.goto(ui.url)
+    page.get_by_role("searchbox").fill("worker-9")  # the last one in the order of the row
+    expect(page.locator(".list-body .name")).to_have_text(["shop/jobs"])
+    page.keyboard.press("Enter")
+    keys = page.get_by_role("group", name="Held keys")
+    expect(keys.get_by_role("link")).to_have_text(sorted(map(str, range(KEYS))))
+    expect(keys.locator("tbody tr").last).to_contain_text("worker-9")
+    assert client.get("shop/jobs/9").holder.nonce not in ui.request("/api/state").text
+    keys.get_by_role("link", name="9").click()
+    expect(page.locator(".verdict")).to_contain_text("worker-9 leads")
 
 
 @pytest.mark.slow

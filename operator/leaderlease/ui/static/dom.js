@@ -3,6 +3,8 @@
 // Characters that are invisible or reorder their neighbors. The command line escapes the same ones.
 const UNSEEN = /[\x00-\x09\x0b-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 
+const TAIL_CHARS = 10;
+
 export function printable(text) {
   return String(text).replace(UNSEEN, (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
@@ -70,6 +72,16 @@ function patchNode(old, node) {
 /** Returns a state with its colored dot. The tone is good, warn, bad or quiet. */
 export function badge(tone, text) {
   return h(`span.badge.${tone}`, {}, text);
+}
+
+/** Returns a name that loses its middle if it does not fit, because pods and leases often differ only at the end. */
+export function shortened(name) {
+  const characters = [...name];
+  const parts = [
+    h("span.front", {}, characters.slice(0, -TAIL_CHARS).join("")),
+    h("span.tail", {}, characters.slice(-TAIL_CHARS).join("")),
+  ];
+  return h("bdi", { title: name }, characters.length > TAIL_CHARS + 2 ? parts : name);
 }
 
 /** Returns a sentence of the command line, with what it has in backticks as code. */

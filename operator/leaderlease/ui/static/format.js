@@ -2,10 +2,11 @@
 
 export const NOTHING = "–";
 
+const DAY_MS = 86_400_000;
 const UNITS = [["d", 86_400], ["h", 3_600], ["min", 60], ["s", 1]];
 const counts = new Intl.NumberFormat("en");
-const times = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
-const days = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
+const times = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium", timeZone: "UTC" });
+const days = new Intl.DateTimeFormat("en", { month: "short", day: "numeric", timeZone: "UTC" });
 
 export function count(number) {
   return counts.format(number);
@@ -43,10 +44,10 @@ export function latency(ms) {
   return ms === null ? NOTHING : `${ms.toFixed(ms < 100 ? 1 : 0)} ms`;
 }
 
-/** Returns the local time of day, with the date unless that is today. */
+/** Returns the time of day, with the date unless that is today. It is in UTC, like the times in messages. */
 export function clock(atMs) {
   const date = new Date(atMs);
   if (Number.isNaN(date.getTime())) return NOTHING;
-  const isToday = date.toDateString() === new Date().toDateString();
-  return isToday ? times.format(date) : `${days.format(date)}, ${times.format(date)}`;
+  const isToday = Math.floor(atMs / DAY_MS) === Math.floor(Date.now() / DAY_MS);
+  return `${isToday ? "" : `${days.format(date)}, `}${times.format(date)} UTC`;
 }

@@ -17,8 +17,16 @@ export function jobsOf({ explanation }) {
   return jobs.sort((a, b) => RESULTS.indexOf(a.result) - RESULTS.indexOf(b.result));
 }
 
-export function isTroubled({ result }) {
-  return TONES[result] !== "good";
+/** Returns how many jobs need attention, such as "2 jobs failed, 1 unfinished", or an empty string. */
+export function describeTroubles({ failed, unfinished, ahead }) {
+  const found = [[failed, "failed"], [unfinished, "unfinished"], [ahead, "in the future"]].filter(([number]) => number);
+  return found.map(([number, what], index) => `${index ? count(number) : plural(number, "job")} ${what}`).join(", ");
+}
+
+/** Like `describeTroubles`, for the result of `jobsOf`. */
+export function troubles(jobs) {
+  const number = (result) => jobs.filter((job) => job.result === result).length;
+  return describeTroubles({ failed: number("Failed"), unfinished: number("Unfinished"), ahead: number("In the future") });
 }
 
 /** Returns the table of the jobs whose key contains `filter`. */
@@ -40,7 +48,7 @@ export function jobTable(all, filter, isCurrent) {
 
 function row({ name, key, result, period_start_ms, succeeded_at_ms }, isCurrent) {
   return h("tr", {},
-    h("th.job", { scope: "row" }, h("a", { href: addressOf(name) }, key)),
+    h("th.key", { scope: "row" }, h("a", { href: addressOf(name) }, key)),
     h("td", {}, badge(isCurrent ? TONES[result] : "quiet", result)),
     h("td", {}, clock(period_start_ms)),
     h("td", {}, succeeded_at_ms ? `${since(succeeded_at_ms)} ago` : "Never"));

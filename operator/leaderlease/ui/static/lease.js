@@ -1,8 +1,9 @@
-// One lease: the answer of `why`, its jobs or the owners of its shards, its candidates and its terms.
+// One lease: the answer of `why`, its jobs, its held keys or the owners of its shards, its candidates and its terms.
 
+import { copyable } from "./command.js";
 import { badge, h, patch, sentence, table } from "./dom.js";
-import { addressOf } from "./format.js";
-import { isTroubled, jobTable, jobsOf } from "./jobs.js";
+import { NOTHING, addressOf, count, since } from "./format.js";
+import { jobTable, jobsOf, troubles } from "./jobs.js";
 import { Poll } from "./poll.js";
 import { terms } from "./timeline.js";
 
@@ -15,7 +16,6 @@ export class LeasePane {
   #poll;
   #name = "";
   #answer = null;
-  #copied = "";
   #jobFilter = "";
 
   constructor(element, store, onChange) {
@@ -31,9 +31,6 @@ export class LeasePane {
       periodMs: PERIOD_MS,
       onChange,
     });
-    element.addEventListener("click", (event) => {
-      if (event.target.matches(".copy")) this.#copy();
-    });
     element.addEventListener("input", (event) => {
       this.#jobFilter = event.target.value;
       this.draw();
@@ -44,7 +41,6 @@ export class LeasePane {
   open(name) {
     this.#name = name;
     this.#answer = null;
-    this.#copied = "";
     this.#jobFilter = "";
     this.element.hidden = !name;
     this.element.scrollTop = 0;
@@ -58,11 +54,16 @@ export class LeasePane {
     const { phase } = this.#store;
     const isContradicted = SOUND.includes(explanation?.reason) && ["unavailable", "unreachable"].includes(phase);
     const isCurrent = Boolean(is_current) && this.#poll.contact === "fresh" && phase !== "offline" && !isContradicted;
+    const lease = this.#store.leases.get(this.#name);
+    const [namespace, set, key] = this.#name.split("/");
+    const isKey = key !== undefined && this.#store.leases.get(`${namespace}/${set}`)?.parts?.shards === 0;
+    // Between two runs of a job, or two uses of a key, nobody is meant to lead.
+    const idleTitle = explanation?.job ? "Not running" : isKey ? "Free" : "";
     // Each part keeps its place, so that a part that appears does not take the focus from a later one.
     const parts = explanation
-      ? [this.#verdict(explanation, jobs, isCurrent), jobTable(jobs, this.#jobFilter, isCurrent),
-        shards(this.#store.leases.get(this.#name), phase === "live"),
-        candidates(explanation, isCurrent), terms(explanation, isCurrent),
+      ? [verdict(explanation, jobs, isCurrent), jobTable(jobs, this.#jobFilter, isCurrent),
+        keys(lease, phase === "live"), shards(lease, phase === "live"),
+        candidates(explanation, isCurrent), terms(explanation, isCurrent, idleTitle),
         explanation.notes.map((note) => h("p.note", {}, sentence(note)))]
       : [error ? h("p.verdict.bad", {}, sentence(error)) : h("p.muted", {}, "Waiting for the answer…")];
     patch(this.element,
@@ -71,31 +72,36 @@ export class LeasePane {
         h("a.button", { href: "#/leases", "aria-keyshortcuts": "Escape" }, "Close")),
       parts.map((part) => h("div.lease-part", {}, part)));
   }
+}
 
-  #verdict({ reason, message, advice, command }, jobs, isCurrent) {
-    const isSound = SOUND.includes(reason) && !jobs.some(isTroubled);
-    const tone = !isCurrent ? "quiet" : isSound ? "good" : "warn";
-    const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
-    return h(`div.verdict.${tone}`, {},
-      h("p.reason", { role: "status" }, badge(tone, isCurrent ? reason : "Out of date")),
-      h("p.message", {}, !isCurrent && "The last answer was: ", message),
-      h("p.advice", {}, sentence(shownAdvice)),
-      command && h("div.command", {},
-        h("code", {}, command),
-        h("button.button.copy", { type: "button", "aria-live": "polite" }, this.#copied === command ? "Copied" : "Copy")));
-  }
+function verdict({ reason, message, advice, command }, jobs, isCurrent) {
+  // Programs get the reason Healthy also for a set with failed jobs.
+  const trouble = reason === "Healthy" && troubles(jobs);
+  const tone = !isCurrent ? "quiet" : SOUND.includes(reason) && !trouble ? "good" : "warn";
+  const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
+  return h(`div.verdict.${tone}`, {},
+    h("p.reason", { role: "status" }, badge(tone, isCurrent ? trouble || reason : "Out of date")),
+    h("p.message", {}, !isCurrent && "The last answer was: ", message),
+    h("p.advice", {}, sentence(shownAdvice)),
+    command && copyable(command));
+}
 
-  async #copy() {
-    const { command } = this.#answer.explanation;
-    try {
-      await navigator.clipboard.writeText(command);
-      this.#copied = command;
-      this.draw();
-    } catch {
-      // The browser denies the clipboard. The reader can still copy the selection.
-      getSelection().selectAllChildren(this.element.querySelector(".command code"));
-    }
-  }
+function keys(lease, isLive) {
+  if (!lease?.parts?.keys.length) return null;
+  const { keys: shown, held } = lease.parts;
+  const rows = shown.map(({ key, holder, term, since_ms }) =>
+    h("tr", {},
+      h("th.key", { scope: "row" }, h("a", { href: addressOf(`${lease.name}/${key}`) }, key)),
+      h("td.identity", {}, h("bdi", {}, holder)),
+      h("td.number", {}, term),
+      h("td.number", {}, isLive && since_ms ? since(since_ms) : NOTHING)));
+  const title = isLive ? "Held keys" : "Last known keys";
+  return [
+    h("h3", {}, title),
+    held > shown.length &&
+      h("p.note", {}, `The first ${shown.length} of ${count(held)}. To open another, type its full name into the filter.`),
+    table(title, ["Key", "Holder", ["Term", "number"], ["For", "number"]], rows),
+  ];
 }
 
 function shards(lease, isLive) {

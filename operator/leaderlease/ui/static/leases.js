@@ -1,19 +1,24 @@
 // The view "Leases": the filters, the list, and one open lease beside it.
 
-import { badge, h, patch } from "./dom.js";
+import { copyable } from "./command.js";
+import { badge, h, patch, shortened } from "./dom.js";
 import { NOTHING, addressOf, count, plural, since, span } from "./format.js";
+import { describeTroubles } from "./jobs.js";
 import { LeasePane } from "./lease.js";
 import { List } from "./list.js";
 
 const FILTERS = [
   ["All", () => true],
   ["Held", (lease) => lease.holder !== "" || lease.parts?.held > 0],
-  ["No leader", (lease) => (lease.parts ? lacksOwners(lease.parts) : lease.holder === "")],
+  ["No leader", (lease) => (lease.parts ? lacksOwners(lease.parts) : lease.holder === "" && !lease.jobs)],
   ["Never held", (lease) => lease.term === 0 && !lease.parts && !lease.jobs],
   ["Paused", (lease) => lease.is_paused],
   ["With failed jobs", hasFailedJobs],
 ];
-const TAIL_CHARS = 5;
+const OWNERS_MAX = 16;
+// The pods of a workload differ in their last five characters.
+const OWNER_FRONT_CHARS = 4;
+const OWNER_TAIL_CHARS = 7;
 const LEASE_NAME = /^[^/\s]+\/[^/\s]+(\/.+)?$/s;
 
 export class LeasesView {
@@ -67,6 +72,7 @@ export class LeasesView {
     if (this.#filteredAt !== this.#store.version) this.#filter();
     this.#isRevealed ||= this.#grid.offsetParent !== null && this.#list.reveal(this.#openName);
     this.#list.draw();
+    patch(document.getElementById("list-empty"), this.#firstStep());
     patch(document.getElementById("list-foot"), this.#foot());
     this.#pane.draw();
   }
@@ -88,16 +94,28 @@ export class LeasesView {
     this.#filteredAt = this.#store.version;
   }
 
+  #firstStep() {
+    const { leases, phase, state } = this.#store;
+    if (leases.size || phase !== "live") return null;
+    const { advice, command } = state.first_step;
+    return [h("h2", {}, "There are no leases yet"), h("p.muted", {}, advice), copyable(command)];
+  }
+
+  /** The text of the filter if it is the name of a lease that no row stands for, such as a key, or else "". */
+  get #unlistedName() {
+    const typed = this.#text.value.trim();
+    return !this.#shown.length && LEASE_NAME.test(typed) && !this.#store.leases.has(typed) ? typed : "";
+  }
+
   #foot() {
     const { leases, phase, state } = this.#store;
-    const typed = this.#text.value.trim();
+    const typed = this.#unlistedName;
     let summary = `${count(this.#shown.length)} of ${plural(leases.size, "lease")}.`;
-    if (!leases.size) summary = phase === "live" ? "There are no leases yet." : "No leases have been read.";
+    if (!leases.size && phase !== "live") summary = "No leases have been read.";
     else if (this.#shown.length === leases.size) summary = `${plural(leases.size, "lease")}.`;
-    const isUnlisted = !this.#shown.length && LEASE_NAME.test(typed) && !leases.has(typed);
     return [
       h("p", {}, summary, " ", state?.leases_note, " ",
-        isUnlisted && h("a", { href: addressOf(typed) }, `Ask ${typed.split("/").length > 2 ? "who" : "why nobody"} holds ${typed}`)),
+        typed && h("a", { href: addressOf(typed) }, `Ask ${typed.split("/").length > 2 ? "who" : "why nobody"} holds ${typed}`)),
       h("p.keys", {}, h("kbd", {}, "/"), " filter ", h("kbd", {}, "↑"), h("kbd", {}, "↓"), " move ",
         h("kbd", {}, "Enter"), " open ", h("kbd", {}, "Esc"), " close"),
     ];
@@ -107,49 +125,73 @@ export class LeasesView {
     if (this.#view.hidden || event.altKey || event.ctrlKey || event.metaKey) return;
     const isTyping = event.target === this.#text;
     const isInField = event.target.type === "search";
-    if (event.key === "/" && !isInField) this.#text.focus();
-    else if (isTyping && (event.key === "ArrowDown" || event.key === "Enter")) this.#grid.focus();
+    // After a load, or a click on a text, no control has the focus.
+    const isOutside = event.target.matches(event.key === "Enter" ? "body, h1" : "body, h1, #list-foot, .top a");
+    if (isOutside && this.#grid.offsetParent) this.#list.onKey(event);
+    if (event.key === "/" && !isInField) this.#selectFilter();
+    else if (isTyping && event.key === "Enter") this.#openTyped(event);
+    else if (isTyping && event.key === "ArrowDown") this.#grid.focus();
     else if (event.key === "Escape" && this.#openName && !(isInField && event.target.value)) location.hash = "#/leases";
     else return;
     event.preventDefault();
+  }
+
+  #selectFilter() {
+    this.#text.focus();
+    this.#text.select();
+  }
+
+  /** Opens the lease whose full name is in the filter, or else the first match. */
+  #openTyped(event) {
+    const typed = this.#text.value.trim();
+    if (this.#unlistedName || this.#store.leases.has(typed)) {
+      this.#grid.focus();
+      location.hash = addressOf(typed);
+    } else {
+      this.#list.onKey(event);
+    }
   }
 }
 
 function head(isLive) {
   const holder = isLive ? "Holder" : "Last known holder";
-  const titles = { name: "Lease", state: "State", holder, term: "Term", age: "For", duration: "Duration" };
+  const titles = {
+    name: "Lease", state: "State", holder, term: "Term", age: "For", waiting: "Waiting", duration: "Duration",
+  };
   return Object.entries(titles).map(([kind, title]) => h(`div.${kind}`, { role: "columnheader" }, title));
 }
 
 function cells(lease, isLive) {
   const duration = lease.duration_ms === null ? "permanent" : lease.duration_ms ? span(lease.duration_ms) : NOTHING;
   const contents = {
-    name: h("a", { href: addressOf(lease.name), tabindex: -1, title: lease.name }, lease.name),
+    name: h("a", { href: addressOf(lease.name), tabindex: -1 }, shortened(lease.name)),
     state: isLive ? stateOf(lease) : badge("quiet", "Unknown"),
-    holder: lease.holder ? identity(lease.holder) : h("span.muted", {}, NOTHING),
+    holder: lease.holder ? shortened(lease.holder) : h("span.muted", {}, NOTHING),
     term: lease.term || NOTHING,
     age: isLive && lease.since_ms ? since(lease.since_ms) : NOTHING,
+    waiting: isLive && lease.waiting.length ? h("span", { title: lease.waiting.join("\n") }, lease.waiting.length) : NOTHING,
     duration,
     ...(lease.parts && { holder: owners(lease.parts), term: NOTHING, age: NOTHING }),
   };
   return Object.entries(contents).map(([kind, content]) => h(`div.${kind}`, { role: "gridcell" }, content));
 }
 
-/** Returns a name that is shortened in the middle, because the pods of a workload differ only at the end. */
-function identity(name) {
+/** Returns the name of one of several owners, which share a cell. */
+function abbreviated(name) {
   const characters = [...name];
-  const isLong = characters.length > 2 * TAIL_CHARS;
-  const parts = [h("span.front", {}, characters.slice(0, -TAIL_CHARS).join("")), characters.slice(-TAIL_CHARS).join("")];
-  return h("bdi", { title: name }, isLong ? parts : name);
+  if (characters.length <= OWNER_FRONT_CHARS + OWNER_TAIL_CHARS + 1) return name;
+  return [...characters.slice(0, OWNER_FRONT_CHARS), "…", ...characters.slice(-OWNER_TAIL_CHARS)].join("");
 }
 
 function owners({ owners, held }) {
   if (!owners.length) return h("span.muted", {}, NOTHING);
-  const rest = held - owners.reduce((sum, [, number]) => sum + number, 0);
-  const all = rest ? [...owners, ["others", rest]] : owners;
+  if (owners.length === 1) return shortened(owners[0][0]);
+  const first = owners.slice(0, OWNERS_MAX);
+  const rest = held - first.reduce((sum, [, number]) => sum + number, 0);
+  const all = rest ? [...first, ["others", rest]] : first;
   const title = all.map(([name, number]) => `${name} (${count(number)})`).join("\n");
   return h("span", { title }, all.map(([name, number], index) =>
-    h("span", {}, index > 0 && ", ", h("bdi", {}, name), ` (${count(number)})`)));
+    h("span", {}, index > 0 && ", ", h("bdi", {}, abbreviated(name)), ` (${count(number)})`)));
 }
 
 function lacksOwners({ shards, held }) {
@@ -160,11 +202,10 @@ function hasFailedJobs({ jobs }) {
   return jobs !== null && jobs.failed + jobs.unfinished + jobs.ahead > 0;
 }
 
-function stateOfJobs({ total, failed, unfinished, ahead }) {
-  const troubles = [[failed, "failed"], [unfinished, "unfinished"], [ahead, "in the future"]].filter(([number]) => number);
-  if (!troubles.length) return badge("good", plural(total, "job"));
-  const text = troubles.map(([number, what], index) => `${index ? count(number) : plural(number, "job")} ${what}`).join(", ");
-  return h("span", { title: text }, badge(failed ? "bad" : "warn", text));
+function stateOfJobs(jobs) {
+  const text = describeTroubles(jobs);
+  if (!text) return badge("good", plural(jobs.total, "job"));
+  return h("span", { title: text }, badge(jobs.failed ? "bad" : "warn", text));
 }
 
 function stateOfSet({ parts, is_paused }) {

@@ -20,7 +20,7 @@ export class List {
     this.#options = options;
     grid.append(this.#head, this.#body);
     grid.addEventListener("scroll", () => this.draw());
-    grid.addEventListener("keydown", (event) => this.#onKey(event));
+    grid.addEventListener("keydown", (event) => this.onKey(event));
     grid.addEventListener("click", (event) => this.#onClick(event));
     grid.addEventListener("focusin", () => grid.focus({ preventScroll: true }));
     new ResizeObserver(() => this.draw()).observe(grid);
@@ -104,12 +104,14 @@ export class List {
     this.draw();
   }
 
-  #onKey(event) {
+  /** Moves or opens the active item if the key says so, and then takes the focus. */
+  onKey(event) {
     if (event.altKey || event.ctrlKey || event.metaKey) return;
     const page = Math.max(1, Math.floor(this.#grid.clientHeight / this.#rowHeight) - 2);
     const moves = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity, Enter: 0 };
     if (!Object.hasOwn(moves, event.key)) return;
     event.preventDefault();
+    this.#grid.focus({ preventScroll: true });
     this.#activate(this.#activeIndex + moves[event.key]);
     if (event.key === "Enter" && this.#activeName) this.#options.open(this.#activeName);
   }

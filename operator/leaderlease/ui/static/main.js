@@ -1,5 +1,6 @@
 // Chooses the view from the address, and redraws it.
 
+import { listenForCopies } from "./command.js";
 import { h, patch, printable } from "./dom.js";
 import { LeasesView } from "./leases.js";
 import { drawQuorum } from "./quorum.js";
@@ -60,6 +61,7 @@ async function mountScenes() {
   }
 }
 
+listenForCopies(draw);
 window.addEventListener("hashchange", route);
 document.addEventListener("visibilitychange", draw);
 setInterval(draw, REDRAW_MS);

@@ -13,7 +13,6 @@ const PHASES = {
   offline: { tone: "bad", label: "Out of date", title: "The server of this page does not answer." },
 };
 const OFFLINE = "The page reconnects by itself when the command that serves it is running again.";
-const FIRST_STEP = " If nodes are down or cut off, first start them or restore their network.";
 
 /** Draws the state. A view that does not show the quorum gets a banner only about the page's own server. */
 export function drawStatus(store, { showsQuorum }) {
@@ -25,11 +24,10 @@ export function drawStatus(store, { showsQuorum }) {
 
   const message = phase === "offline" ? OFFLINE : title && state.message;
   const isShown = message && (showsQuorum || phase === "offline");
-  const lacksNodes = phase === "unavailable" && state.health.can_lose < 0;
   const lastLive = showsQuorum && store.liveAt ? ` The holders were last current at ${clock(store.liveAt)}.` : "";
   patch(document.getElementById("banner"),
     isShown && h(`div.banner.${tone === "bad" ? "bad" : "warn"}`, {},
-      h("p", {}, h("strong", {}, title), lacksNodes && FIRST_STEP, lastLive),
+      h("p", {}, h("strong", {}, title), lastLive),
       h("p", {}, sentence(message))));
 }
 

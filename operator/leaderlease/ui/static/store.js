@@ -5,7 +5,7 @@ import { Poll } from "./poll.js";
 const PERIOD_MS = 500;
 // The server leaves these values out.
 const DEFAULTS = { holder: "", term: 0, since_ms: 0, duration_ms: 0, is_paused: false, is_in_lock_delay: false,
-  parts: null, jobs: null };
+  parts: null, jobs: null, waiting: [] };
 
 export class Store {
   #poll;
@@ -62,7 +62,7 @@ export class Store {
     // A leader from before the name became a set continues, and must stay in sight.
     if (lease.holder) lease.parts = null;
     const owners = lease.parts?.owners.map(([name]) => name) ?? [];
-    lease.text = [lease.name, lease.holder, ...owners].join("\n").toLowerCase();
+    lease.text = [lease.name, lease.holder, ...owners, ...lease.waiting].join("\n").toLowerCase();
     const known = this.leases.get(lease.name);
     if (known) {
       Object.assign(known, lease);
