@@ -13,7 +13,7 @@ DOCUMENTED = {
     "to": ["null", "str"],
     "is_met": ["bool", "null"],
     **{key: ["int", "null"] for key in ("duration_ms", "remaining_ms", "age_ms", "token")},
-    **{key: ["int", "null"] for key in ("valid_until_boottime_ms", "deadline_ms")},
+    **{key: ["int", "null"] for key in ("valid_until_boottime_ms", "deadline_ms", "renewed_at_ms", "silent_ms")},
     **{key: ["int", "null"] for key in ("acquired_at_ms", "ended_at_ms", "leaderless_ms", "last_request_ms")},
     **{key: ["float", "null"] for key in ("round_trip_ms", "retry_after", "memory_gib")},
     **{key: ["float", "null"] for key in ("aim", "median", "min", "max")},

@@ -52,6 +52,7 @@ def test_set_is_found_by_any_holder_and_lists_its_held_keys(page: Page, ui: Ui, 
     page.get_by_role("searchbox").fill("worker-9")  # the last one in the order of the row
     expect(page.locator(".list-body .name")).to_have_text(["shop/jobs"])
     page.keyboard.press("Enter")
+    expect(page.locator(".verdict.good")).to_contain_text("Healthy")
     keys = page.get_by_role("group", name="Held keys")
     expect(keys.get_by_role("link")).to_have_text(sorted(map(str, range(KEYS))))
     expect(keys.locator("tbody tr").last).to_contain_text("worker-9")
@@ -74,7 +75,7 @@ def test_page_warns_only_about_shards_without_an_owner(page: Page, ui: Ui, clien
     expect(owners).to_have_text(["No owner15", f"{MARKUP}0", "alice" + " ".join(map(str, range(1, 15)))])
     last = client.acquire("shop/queues/15", "alice")
     expect(page.locator(".list-body .good")).to_have_text(["0 keys held", "17 keys held", "16/16 owned"])
-    expect(page.locator(".verdict.good")).to_contain_text("Healthy")
+    expect(page.locator(".verdict")).to_contain_text("16 of 16 shards owned")  # Without a seat, it is soon DrainStuck.
     expect(page.get_by_role("radio", name="No leader 0")).to_be_attached()
     assert_accessible(page)
     last.release()

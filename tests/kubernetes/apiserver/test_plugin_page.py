@@ -16,7 +16,7 @@ import pytest
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer, binary
-from support.mirror import GROUP, QUORUM, World
+from support.mirror import GROUP, QUORUM, World, announce
 from support.operators import Replica
 from support.prerequisites import require
 from support.seals import MERGE
@@ -97,9 +97,9 @@ def test_page_lists_its_namespace_and_finds_the_causes_in_pods(page: Ui, world: 
 
 
 def test_status_that_has_outlived_an_uninstallation_names_no_leader(
-    world: World, operator: Replica, client: blocking.Client
+    world: World, quorum: LocalQuorum, operator: Replica, client: blocking.Client, request: pytest.FixtureRequest
 ) -> None:
-    """This test comes last, because it deletes the module's LeaderQuorum."""
+    request.addfinalizer(lambda: announce(quorum, world.api, QUORUM))
     name = f"{world.namespace}/billing"
     world.apply(leaseDuration="10m")
     until("the lease is declared", lambda: client.declaration(name).spec)
