@@ -60,7 +60,7 @@ def test_job_that_starts_while_it_is_read_is_running_and_then_unfinished(
 ) -> None:
     name, endpoint = "jobs/late", quorum.endpoints[0]
     read_record = inquiry.read_record
-    monkeypatch.setattr(inquiry, "ask_announced", lambda *_: asyncio.sleep(0, ()))
+    monkeypatch.setattr(inquiry.Directory, "complete", lambda *_: asyncio.sleep(0, {}))
     leases = []
     with blocking.connect(endpoint) as caller:
 
