@@ -135,7 +135,7 @@ def test_job_at_rest_lacks_no_leader_and_has_one_named_time_zone(browser: Browse
 
 
 def test_job_that_has_never_started_is_not_called_free(ui: Ui) -> None:
-    answer = ui.why("shop/sound/bakcup", "JobNotStarted")
+    answer = ui.why("shop/sound/backups", "JobNotStarted")
     assert answer["message"].endswith("similar names: shop/sound/backup")
 
 
