@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cluster import control_plane, images, ledger, lifecycle, network, nodes, programs, volumes
+from cluster import control_plane, images, ledger, lifecycle, network, nodes, programs, samples, volumes
 from cluster.layout import NODES_MAX, Cluster, cluster_folder
 from cluster.shell import ClusterError, say
 
@@ -41,6 +41,7 @@ def _parser() -> argparse.ArgumentParser:
     build.add_argument("tag")
     build.add_argument("--target")
     build.add_argument("-f", "--dockerfile", type=Path)
+    actions.add_parser("samples", help="load the images of three sample programs into every node")
     node = actions.add_parser("node", help="cut or restore the power or the cable of a node")
     node.add_argument("fault", choices=("kill", "start", "partition", "heal"))
     node.add_argument("name")
@@ -110,6 +111,10 @@ def _act(options: argparse.Namespace) -> None:
             with tempfile.TemporaryDirectory(dir=cluster.folder) as folder:
                 images.save(options.tag, Path(folder, "image.tar"))
                 nodes.load(cluster, Path(folder, "image.tar"))
+        case "samples":
+            cluster = Cluster.load(options.folder)
+            for archive in samples.archives():
+                nodes.load(cluster, archive)
         case "cpu":
             nodes.share_cpu(Cluster.load(options.folder), options.policy)
         case "node":

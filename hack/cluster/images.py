@@ -34,7 +34,8 @@ def buildah(*arguments: str | Path, stdin: str = "", timeout_s: float = INSTALL_
     return run("buildah", *where, *arguments, stdin=stdin, timeout_s=timeout_s).strip()
 
 
-def _from_folder(root: Path, name: str, *settings: str) -> None:
+def from_folder(root: Path, name: str, *settings: str) -> None:
+    """Make an image of a folder with these options of ``buildah config``, and remove the folder."""
     container = buildah("from", "scratch")
     buildah("copy", "--quiet", container, root, "/")
     buildah("config", *settings, container)
@@ -54,7 +55,7 @@ def pause_archive() -> Path:
     def make(folder: Path) -> None:
         (folder / "root").mkdir(parents=True)
         shutil.copy(programs.unpacked() / "catatonit", folder / "root")
-        _from_folder(folder / "root", PAUSE, "--entrypoint", entrypoint)
+        from_folder(folder / "root", PAUSE, "--entrypoint", entrypoint)
         save(PAUSE, folder / "pause.tar")
 
     return programs.cached("images/pause", entrypoint, make) / "pause.tar"
@@ -80,7 +81,7 @@ def base(architecture: str = "") -> str:
             _strip(root / "opt/python")
         (root / "usr/local/bin/python3").symlink_to("/opt/python/bin/python3")
         # Its OpenSSL would look for the CAs in the folder where it was installed.
-        _from_folder(root, name, f"--env=SSL_CERT_FILE={TRUSTED}", *options)
+        from_folder(root, name, f"--env=SSL_CERT_FILE={TRUSTED}", *options)
 
     programs.cached("images/base", (recipe, PYTHON, STRIPPED), make)
     return name

@@ -5,7 +5,7 @@ import fcntl
 import hashlib
 import os
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -177,9 +177,9 @@ def from_debian(name: str, *packages: str) -> Path:
     return cached(name, packages, unpack) / "usr" / "bin"
 
 
-def install_system_packages() -> None:
+def install_system_packages(packages: Mapping[str, str] = SYSTEM_PACKAGES) -> None:
     """Install the programs that the driver expects on PATH."""
-    missing = [package for name, package in SYSTEM_PACKAGES.items() if not shutil.which(name, path=system_path())]
+    missing = [package for name, package in packages.items() if not shutil.which(name, path=system_path())]
     if missing:
         say(f"installing {', '.join(missing)} with apt-get")
         _apt("update")
