@@ -1,8 +1,8 @@
 """Helpers for a real, disposable Kubernetes cluster: kubectl, helm, fault injection and scenario setup.
 
 KUBECONFIG selects the cluster. E2E_DRIVER names the program that builds images and injects faults. hack/cluster sets
-both variables. The driver's commands are ``build CONTEXT TAG --target T``, ``node kill|start|partition|heal NAME``
-and ``api stop|start``.
+both variables. The driver's commands are ``build CONTEXT TAG --target T``, ``samples``,
+``node kill|start|partition|heal NAME`` and ``api stop|start``.
 """
 
 import contextlib

@@ -11,7 +11,7 @@ import re
 import select
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime
 from pathlib import Path
 from typing import IO
@@ -52,19 +52,60 @@ def _log_folders() -> list[Path]:
     return found
 
 
-class Follower:
-    """Follows the logs of the pods whose names begin with ``name``. ``word`` identifies the program's command line."""
+class PodLogs:
+    """Reads the logs of the pods whose names begin with ``name``."""
 
-    def __init__(self, namespace: str, name: str, word: str) -> None:
-        self.all: list[Reign] = []
-        self._name = f"{namespace}/{name}"
-        self._with_endpoint: set[str] = set()
+    def __init__(self, namespace: str, name: str) -> None:
         self._pattern = f"{namespace}_{name}-*/*/*.log"
-        self._word = word
         self._folders = _log_folders()
         # An open log stays readable after the kubelet has deleted it.
         self._logs: dict[Path, IO[bytes]] = {}
         self._lines: dict[Path, list[bytes]] = {}
+
+    def log(self, pod: str = "", container: str = "") -> str:
+        """Return what the containers have logged in all their runs. An empty name matches all."""
+        return "".join(
+            f"{pod_of(path)[0]}/{path.parent.name} {line.decode(errors='replace')}"
+            for path, lines in list(self._lines.items())
+            if pod in ("", pod_of(path)[0]) and container in ("", path.parent.name)
+            for line in lines
+        )
+
+    def find_kubelets(self) -> None:
+        """Look for the kubelets again, after a host has been switched on."""
+        self._folders = _log_folders()
+
+    def read(self) -> Iterator[tuple[Path, bytes]]:
+        """Yield the new lines, each with its log."""
+        for folder in self._folders:
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a pod or the kubelet is gone
+                for path in folder.glob(self._pattern):
+                    # After a restart of the kubelet, a log has another path with the same end.
+                    if not any(path.parts[-3:] == known.parts[-3:] for known in self._logs):
+                        self._logs[path] = path.open("rb")
+        for path, file in self._logs.items():
+            for line in file.readlines():
+                if not line.endswith(b"\n"):
+                    file.seek(-len(line), os.SEEK_CUR)
+                    break
+                self._lines.setdefault(path, []).append(line)
+                yield path, line
+
+    def close(self) -> None:
+        """Close the logs."""
+        for file in self._logs.values():
+            file.close()
+
+
+class Follower(PodLogs):
+    """Finds the reigns of a client-go program. ``word`` identifies the program's command line."""
+
+    def __init__(self, namespace: str, name: str, word: str) -> None:
+        super().__init__(namespace, name)
+        self.all: list[Reign] = []
+        self._name = f"{namespace}/{name}"
+        self._with_endpoint: set[str] = set()
+        self._word = word
         self._running: dict[int, Reign] = {}
 
     def current(self) -> Reign | None:
@@ -75,42 +116,23 @@ class Follower:
         """Return whether a leader was elected through the Lease endpoint."""
         return reign.uid in self._with_endpoint
 
-    def log(self, pod: str = "", container: str = "") -> str:
-        """Return what the containers have logged in all their runs. An empty name matches all."""
-        return "".join(
-            f"{_pod_of(path)[0]}/{path.parent.name} {line.decode(errors='replace')}"
-            for path, lines in list(self._lines.items())
-            if pod in ("", _pod_of(path)[0]) and container in ("", path.parent.name)
-            for line in lines
-        )
-
     def poll(self, timeout_s: float) -> None:
         """Wait for a leader's exit or the timeout, then read the new lines."""
         for ended in select.select(list(self._running), [], [], timeout_s)[0]:
             self._running.pop(ended).until_ms = boottime_ms()
             os.close(ended)
-        for folder in self._folders:
-            with contextlib.suppress(FileNotFoundError):  # the kubelet removes a pod's folder
-                for path in set(folder.glob(self._pattern)) - set(self._logs):
-                    self._logs[path] = path.open("rb")
-        for path, file in self._logs.items():
-            for line in file.readlines():
-                if not line.endswith(b"\n"):
-                    file.seek(-len(line), os.SEEK_CUR)
-                    break
-                self._lines.setdefault(path, []).append(line)
-                if (since := acquired_at(line)) is not None:
-                    self._begin(path, since)
+        for path, line in self.read():
+            if (since := acquired_at(line)) is not None:
+                self._begin(path, since)
 
     def close(self) -> None:
         """Close the logs, and stop waiting for processes."""
-        for file in self._logs.values():
-            file.close()
+        super().close()
         for running in self._running:
             os.close(running)
 
     def _begin(self, path: Path, since: float) -> None:
-        pod, uid = _pod_of(path)
+        pod, uid = pod_of(path)
         if path.parent.with_name(SIDECAR).exists():
             self._with_endpoint.add(uid)
         age_ms = (time.time() - since) * 1000
@@ -125,7 +147,8 @@ class Follower:
         self.all.append(reign)
 
 
-def _pod_of(log: Path) -> tuple[str, str]:
+def pod_of(log: Path) -> tuple[str, str]:
+    """Return the name and the UID of a log's pod."""
     _, name, uid = log.parents[1].name.split("_")
     return name, uid
 
@@ -136,21 +159,28 @@ def following(namespace: str, name: str = "*", word: str = "") -> Iterator[Follo
 
     If ``word`` identifies a client-go program, check its reigns afterwards.
     """
-    reigns, done = Follower(namespace, name, word), threading.Event()
+    reigns = Follower(namespace, name, word)
+    with contextlib.closing(reigns), polling(reigns.poll):
+        yield reigns
+    if word:
+        check_reigns(lambda: reigns.all)
+
+
+@contextlib.contextmanager
+def polling(poll: Callable[[float], None]) -> Iterator[None]:
+    """Call ``poll`` in a thread during the block, and once after it. Its argument is how long it may wait."""
+    done = threading.Event()
 
     def follow() -> None:
         while not done.is_set():
-            reigns.poll(POLL_S)
+            poll(POLL_S)
 
-    thread = threading.Thread(target=follow, name=f"reigns of {name}")
+    thread = threading.Thread(target=follow, name="logs of pods")
     thread.start()
     try:
-        yield reigns
+        yield
         assert thread.is_alive(), "the logs were not followed to the end"
     finally:
         done.set()
         thread.join()
-        reigns.poll(0)
-        reigns.close()
-    if word:
-        check_reigns(lambda: reigns.all)
+        poll(0)
