@@ -25,7 +25,8 @@ LIMIT_MIN_MIB: Final = 256
 SHARES: Final = {"memory": "about 36Mi", "ephemeral-storage": "about 50Mi"}
 """What the wrapper needs of the program's resources."""
 EXAMPLE: Final = f"command: [{MARKER}, /path/to/program]"
-_MARKER: Final = re.compile(rf"(?<![\w./-]){MARKER}(?![\w./-])")
+_MARKER: Final = re.compile(rf"(?:^|[\s;&|(`])[\"']?{MARKER}(?![\w./-])")
+"""The marker as a word of its own, also in a script. It does not match the end of a path such as ``$(HOME)/...``."""
 
 
 def check_markers(pod: Json) -> None:

@@ -36,6 +36,12 @@ def test_only_the_first_word_changes() -> None:
     assert app["resources"] == resources
 
 
+@pytest.mark.parametrize("base", ["/var", ".", "~", "$DATA", "${DATA}", "$(DATA)", '"$DATA"', "'/my data'"])
+def test_path_that_only_ends_like_the_marker_gets_a_sidecar(base: str) -> None:
+    pod = inject(marked(command=["sh", "-c", f"/billing --state {base}{MARKER}"]), INJECTION)
+    assert [one["name"] for one in pod["spec"]["initContainers"]] == ["leaderlease"]
+
+
 def test_only_the_program_gets_the_token_and_the_wrapper() -> None:
     before = make("billing", {"initContainers": [OTHER | {"name": "setup"}], "containers": [OTHER, PROGRAM]})
     pod = inject(before, INJECTION)
@@ -139,6 +145,7 @@ def test_sleep_hook_stays() -> None:
         (marked(command=[MARKER, "--once", "/billing"]), ("'app'", "variables")),
         (marked(command=["tini", "--", MARKER, "/billing"]), ("'app'", "first word")),
         (marked(command=["sh", "-c", f"exec {MARKER} /billing"]), ("'app'", "first word")),
+        (marked(command=["sh", "-c", f'./setup;"{MARKER}" /billing']), ("'app'", "first word")),
         (marked(command=[f"{MARKER} /billing"]), ("'app'", "first word")),
         (marked(command=None, args=[MARKER, "/billing"]), ("'app'", "first word of command")),
         (marked(lifecycle={"postStart": {"exec": {"command": ["x"]}}}), ("'app'", "postStart", "remove")),
