@@ -220,9 +220,9 @@ class Api:
         self._client.user_agent = f"leaderlease-operator/{__version__}"
         self._on_request = on_request
         self.is_reachable = True
+        """Whether the API server responded to the most recent request."""
         self.returned_s = -math.inf
         """When the API server last answered after it had not, on the monotonic clock."""
-        """Whether the API server responded to the most recent request."""
         self._pause_until_s = 0.0
 
     @property
