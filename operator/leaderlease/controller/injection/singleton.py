@@ -66,7 +66,8 @@ def _check_program(pod: Json, container: Json, words: list[str]) -> None:
     if (names := lease_names(pod["metadata"])) != (pod["metadata"]["labels"][LABEL_INJECT],):
         why = f"{MARKER} holds one lease, but the pod asks for {', '.join(names) or 'none'}"
         _refuse(spec, container, f"{why}; name one, and only in the label {LABEL_INJECT}")
-    if LABEL_ROLE in pod["metadata"]["labels"]:
+    # A pod with a UID exists already, so it has this label from the operator, and its replacement will not.
+    if LABEL_ROLE in pod["metadata"]["labels"] and not pod["metadata"].get("uid"):
         why = f"the operator sets the label {LABEL_ROLE}, so a standby would get requests, or leave its workload"
         _refuse(spec, container, f"{why}; remove it from the pod and from matchLabels, and keep it only in the Service")
     if value_at(container, ("lifecycle", "postStart")):

@@ -42,6 +42,14 @@ def test_path_that_only_ends_like_the_marker_gets_a_sidecar(base: str) -> None:
     assert [one["name"] for one in pod["spec"]["initContainers"]] == ["leaderlease"]
 
 
+def test_stored_pod_that_missed_the_webhook_is_not_refused_for_the_role_that_the_operator_gave_it() -> None:
+    """The operator evicts such a pod only if injection accepts it."""
+    pod = marked()
+    pod["metadata"]["uid"] = "0b6f1c52"
+    pod["metadata"]["labels"][LABEL_ROLE] = "follower"
+    assert inject(pod, INJECTION)["spec"]["containers"][0]["command"] == [*command(WRAPPER), "/billing"]
+
+
 def test_only_the_program_gets_the_token_and_the_wrapper() -> None:
     before = make("billing", {"initContainers": [OTHER | {"name": "setup"}], "containers": [OTHER, PROGRAM]})
     pod = inject(before, INJECTION)
