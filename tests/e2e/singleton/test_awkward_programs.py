@@ -84,7 +84,8 @@ def test_openssl_configuration_that_demands_fips_reaches_only_the_program(single
 
 def test_hung_program_keeps_the_lease_until_the_kubelet_has_killed_it(singletons: Singletons) -> None:
     liveness = {**CONTAINERS["ledger"]["livenessProbe"], "periodSeconds": 5, "terminationGracePeriodSeconds": 5}
-    first = singletons.start("ledger", livenessProbe=liveness)
+    # A startup probe would excuse a program that hangs before the first liveness probe has run it.
+    first = singletons.start("ledger", livenessProbe=liveness, startupProbe=None)
     os.kill(first.pid, signal.SIGUSR1)
     (second,) = singletons.successors([first])
     assert singletons.settled("ledger") == [second]
