@@ -24,7 +24,7 @@ from leaderlease.client.transport.endpoints import ENDPOINTS_VARIABLE
 from leaderlease.conventions.sets import AutoSets
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.foreground import Stopped, run_until_stopped
-from leaderlease.local.quorum import PORT_FIRST, LocalQuorum, remembered_quorum
+from leaderlease.local.quorum import PORT_FIRST, PORT_STEP, LocalQuorum, remembered_quorum
 from leaderlease.local.supervisor import supervise
 from leaderlease.node.config import size_warnings
 from leaderlease.parsing.values import printable_line
@@ -55,7 +55,8 @@ COLUMNS: Final = (("TIME", 12), ("LEASE", 24), ("WHAT", 11), ("TERM", 5), ("LEAD
 @click.option(
     "--port",
     type=click.IntRange(1, 65_535),
-    help=f"First port; each node uses three.  [default: as in --data, otherwise {PORT_FIRST}]",
+    help=f"First port. Each node uses three, and the next node begins {PORT_STEP} higher.  "
+    f"[default: as in --data, otherwise {PORT_FIRST}]",
 )
 @output_option
 def dev(nodes: int | None, data: Path | None, port: int | None, output: str) -> int:
