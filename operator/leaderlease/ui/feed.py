@@ -96,7 +96,8 @@ class TableFeed:
             notes.append(f"Only leases whose names begin with {self.prefix} are listed.")
         if self._refusal_of_declarations:
             notes.append(f"Leases that have never been held are not listed: {self._refusal_of_declarations}.")
-        if note := self._note_on_jobs:
+        # A table that is not current shows every row as unknown, so jobs need no note of their own.
+        if self.is_current and (note := self._note_on_jobs):
             notes.append(f"{note[0].upper()}{note[1:]}.")
         if self._table.is_full:
             notes.append(f"Only {LEASES_MAX} leases are listed.")

@@ -17,6 +17,19 @@ from support.waiting import PATIENCE_S
 pytestmark = pytest.mark.slow
 
 NAME = "shop/billing"
+BROKEN_WORDS = """element => {
+  const broken = [];
+  const texts = document.createTreeWalker(element, NodeFilter.SHOW_TEXT);
+  while (texts.nextNode()) {
+    for (const word of texts.currentNode.data.matchAll(/[^ ,]+/g)) {
+      const range = new Range();
+      range.setStart(texts.currentNode, word.index);
+      range.setEnd(texts.currentNode, word.index + word[0].length);
+      if (range.getClientRects().length > 1) broken.push(word[0]);
+    }
+  }
+  return broken;
+}"""
 
 
 @pytest.fixture
@@ -119,6 +132,33 @@ def test_page_that_starts_during_an_outage_follows_the_members_and_names_them(
         for node in quorum.nodes:
             expect(page.locator("#lease .command")).to_contain_text(node.endpoint)
         run_shown_command(page.locator("#lease"))
+
+
+def test_outage_brings_no_note_about_jobs(page: Page, quorum: LocalQuorum, tmp_path: Path) -> None:
+    """The banner and each row already say that nothing is current, and this quorum has no jobs."""
+    first, *others = quorum.nodes
+    with blocking.connect([first.endpoint], timeout=PATIENCE_S) as client:
+        client.acquire(NAME, "alice").release()
+    for node in others:
+        quorum.kill(node)
+    with Ui(tmp_path, [first.endpoint]) as ui:
+        page.goto(ui.url)
+        expect(row_of(page, NAME).locator(".state")).to_have_text("Unknown")
+        assert page.get_by_text("1 lease.").inner_text().strip() == "1 lease."
+
+
+def test_command_in_the_banner_is_not_broken_within_a_flag(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+    """A line that ends with ``--`` reads as the end of the options."""
+    for node in quorum.nodes[1:]:
+        quorum.kill(node)
+    page.goto(ui.url)
+    command = page.locator("#banner code")
+    expect(command).to_contain_text("--endpoints=")
+    for width in range(700, 1300, 20):
+        page.set_viewport_size({"width": width, "height": 800})
+        assert command.evaluate(BROKEN_WORDS) == [], width
+    page.set_viewport_size(NARROW)
+    assert_fits(page)
 
 
 def test_narrow_window_shows_a_degraded_quorum(page: Page, ui: Ui, quorum: LocalQuorum) -> None:

@@ -1,14 +1,13 @@
 // A command with a button that copies it.
 
-import { h } from "./dom.js";
+import { code, h } from "./dom.js";
 
 let copied = "";
 
 export function copyable(command) {
   // The text shows invisible characters as escapes, which a shell would not read.
   return h("div.command", { "data-command": encodeURIComponent(command) },
-    // A line ends after a space or a comma, and not within a flag or an address.
-    h("code", {}, command.split(/(?<=[ ,])/).map((word) => h("span", {}, word))),
+    code(command),
     h("button.button.copy", { type: "button", "aria-live": "polite" }, copied === command ? "Copied" : "Copy"));
 }
 

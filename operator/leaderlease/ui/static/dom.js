@@ -84,9 +84,14 @@ export function shortened(name) {
   return h("bdi", { title: name }, characters.length > TAIL_CHARS + 2 ? parts : name);
 }
 
+/** Returns a command whose lines end after a space or a comma, and not within a flag or an address. */
+export function code(command) {
+  return h("code", {}, command.split(/(?<=[ ,])/).map((word) => h("span", {}, word)));
+}
+
 /** Returns a sentence of the command line, with what it has in backticks as code. */
 export function sentence(text) {
-  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
+  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? code(part) : part));
 }
 
 /** Returns a table that scrolls sideways in a narrow window. A column is a title, or a title and a class. */
