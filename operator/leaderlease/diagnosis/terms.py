@@ -38,11 +38,8 @@ def last_renewal(state: Transition | LeaseInfo, *, now_ms: int = 0) -> int | Non
     Args:
         state: An expiry, or a lease in its lock delay that was read at ``now_ms``.
     """
-    if isinstance(state, Transition):
-        return None if state.silent_ms is None else state.at_ms - state.silent_ms
-    if not state.is_in_lock_delay:
-        return None
-    return now_ms + (state.remaining_ms or 0) - state.lock_delay_ms - (state.duration_ms or 0)
+    at_ms = state.at_ms if isinstance(state, Transition) else now_ms
+    return None if state.silent_ms is None else at_ms - state.silent_ms
 
 
 def combined(parts: Iterable[Term], current: int | None) -> tuple[Term, ...]:

@@ -173,6 +173,20 @@ class ChosenValues:
             signs.renewed_ms = max(signs.renewed_ms, signs.own_ms)
         return signs
 
+    def silent_ms(self, key: str, term: int, register: Register | None) -> int | None:
+        """Return the time since a term was last renewed, or None if this node may have missed that renewal.
+
+        The remaining time does not tell, because a restart starts the timer again.
+        """
+        view = self.view_of(key)
+        if view is None or register is None or register.value is None or not view.term == register.value.term == term:
+            return None
+        signs = view.signs or Signs()
+        own_ms = max(signs.own_ms, self.absence.sent_ms(signs.renewal_in(register), view.recorded_at_ms))
+        if own_ms == UNSEEN or own_ms < self.absence.back_ms:
+            return None
+        return self._now_ms() - max(own_ms, signs.renewed_ms)
+
     def is_behind(self, view: View) -> bool:
         """Return whether a view has not been confirmed since this node was last without a majority."""
         if view.value is not None and view.recorded_at_ms >= self.joined_ms:

@@ -119,3 +119,27 @@ def test_time_without_a_leader_is_unknown_to_a_node_that_has_restarted_since() -
     cluster.run(100)
     holding(cluster, who=BOB)
     assert (gaps(cluster, 1), gaps(cluster, 2)) == ([None, 800], [None])
+
+
+def test_lock_delay_has_the_time_since_the_last_renewal_unless_a_restart_has_started_the_timer() -> None:
+    def read(member: int) -> wire.LeaseInfo:
+        client = cluster[member].client()
+        client.tell(wire.GetRequest(1, NAME))
+        cluster.run(10)
+        (info,) = client.got(wire.Leases)[0].items
+        return info
+
+    cluster = Cluster()
+    declare(cluster, wire.Spec(1_000, lock_delay_ms=20_000))
+    renew_for(cluster, holding(cluster, duration_ms=1_000), 900, period_ms=300)
+    assert read(1).silent_ms is None
+    cluster.run(5_000)
+    assert [read(member).silent_ms for member in (1, 2)] == [5_310, 5_320]
+
+    for member in (2, 3):
+        cluster.crash(member)
+    cluster.run(25_000)
+    for member in (2, 3):
+        cluster.restart(member)
+    cluster.run(8_000)
+    assert [(read(member).is_in_lock_delay, read(member).silent_ms) for member in (1, 2)] == [(True, None)] * 2
