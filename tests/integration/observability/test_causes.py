@@ -224,6 +224,7 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     causes.FREE: ((IDLE_KEYS, QUIET),),
     # No lease is wanted between two runs. The manual has the user's own rule for a missed job.
     causes.JOB_SUCCEEDED: ((partial(job_at, SUCCEEDED), QUIET),),
+    causes.JOB_NOT_STARTED: ((partial(job_at, SUCCEEDED), QUIET),),  # only another job of its set has run
     causes.JOB_FAILED: ((partial(job_at, FAILED), QUIET),),
     causes.JOB_UNFINISHED: ((partial(job_at, 1), QUIET),),
     # To the metrics, it is a period like any other.
