@@ -22,7 +22,7 @@ COPY: Final = "leaderlease-wrapper"
 VOLUME_STATE: Final = "leaderlease-wrapper-state"
 LIMIT_MIN_MIB: Final = 256
 """Below this limit, the wrapper's share is worth a warning."""
-SHARES: Final = {"memory": "about 36Mi", "ephemeral-storage": "about 50Mi"}
+SHARES: Final = {"memory": "about 45Mi", "ephemeral-storage": "about 40Mi"}
 """What the wrapper needs of the program's resources."""
 EXAMPLE: Final = f"command: [{MARKER}, /path/to/program]"
 _MARKER: Final = re.compile(rf"(?:^|[\s;&|(`])[\"']?{MARKER}(?![\w./-])")
