@@ -52,6 +52,7 @@ class Holder:
         self.client = client
         self.leases: list[blocking.Lease] = []
         self._caplog = caplog
+        caplog.set_level(logging.INFO, "leaderlease")
 
     def run(self, program: Callable[[], object]) -> asyncio.Future[BaseException | None]:
         """Start a program, and return the exception with which it ends."""
@@ -79,6 +80,9 @@ class Holder:
                     work(lease)
 
         return self.run(program)
+
+    def waits(self) -> list[str]:
+        return [message for message in self._caplog.messages if "waits up to" in message]
 
     def warnings(self) -> list[str]:
         records = self._caplog.records
@@ -215,17 +219,18 @@ async def leader(node: FakeNode, clock: StoppedClock) -> AsyncIterator[Elector]:
     await asyncio.to_thread(made.close)
 
 
-async def test_h23_elector_that_is_closed_during_a_handover_keeps_waiting_and_warns_once(
+async def test_h23_elector_that_is_closed_during_a_handover_keeps_waiting_and_says_so_once(
     holder: Holder, leader: Elector, clock: StoppedClock
 ) -> None:
     await asyncio.to_thread(holder.client.step_down, NAME)
-    await until_async(holder.warnings)
+    await until_async(holder.waits)
     closed = holder.run(leader.close)
     await clock.advance(8.999)
     assert (leader.lease.is_released, leader.lease.lost.is_set()) == (False, False)
     clock.now_s += 0.002
     await closed
-    assert (leader.lease.is_released, len(holder.warnings())) == (True, 1)
+    assert leader.lease.is_released
+    assert (len(holder.waits()), holder.warnings()) == (1, [])
 
 
 @pytest.mark.parametrize("is_waiting", [False, True])
@@ -238,7 +243,7 @@ async def test_h23_elector_that_is_closed_by_an_exit_lets_its_lease_expire(
 
     if is_waiting:
         await asyncio.to_thread(holder.client.step_down, NAME)
-        await until_async(holder.warnings)
+        await until_async(holder.waits)
     assert isinstance(await holder.run(program), SystemExit)
     assert quorum.lease(NAME).holder is not None
     await until_async(lambda: "lock delay" in "".join(holder.warnings()))
