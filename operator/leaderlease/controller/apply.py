@@ -3,6 +3,7 @@
 - Before each write, the operator replica checks that it is still allowed to write.
 - The response to a write is cached, so that the next reconcile sees the change even before the watch reports it.
 - While no replica can become the leader, only actions that do not require leadership are executed.
+- While a standby stands in for the active replica, it only routes traffic.
 - A write is dropped if its object has been deleted, or recreated under the same name. All other errors, including
   conflicts, are raised so that the write is retried.
 - After a conflict, the next reconcile reads a child from the API server, so traffic need not wait for a watch.
@@ -41,6 +42,7 @@ from leaderlease.controller.kube.resource import (
     API_VERSION,
     CHILDREN,
     CONFIG_MAP,
+    ENDPOINT_SLICE,
     EVENT,
     LABEL_LEASE,
     LABEL_ROLE,
@@ -79,6 +81,13 @@ def is_report(action: Action) -> bool:
     return isinstance(action, Post | PatchStatus | Scale) or (isinstance(action, Evict) and action.is_free)
 
 
+def is_routing(action: Action) -> bool:
+    """Return whether an action only changes the pod that a Service leads to, by its EndpointSlice or by role labels."""
+    if isinstance(action, Label):
+        return action.role != UNKNOWN_ROLE
+    return isinstance(action, Apply) and action.kind is ENDPOINT_SLICE and not action.is_new
+
+
 @dataclass(eq=False, repr=False)
 class Applier:
     """Executes planned actions against the API server and the quorums.
@@ -102,9 +111,11 @@ class Applier:
         """
         if self.leadership.is_held:
             return True
-        if not self.leadership.can_write_status():
-            raise NotLeading("another replica is active")
-        return is_report(action)
+        if self.leadership.can_write_status():
+            return is_report(action)
+        if self.leadership.is_standing_in and is_routing(action):
+            return True
+        raise NotLeading("another replica is active")
 
     async def _ask_quorum(self, action: QuorumAction) -> None:
         watcher = self.watchers.get(action.quorum)

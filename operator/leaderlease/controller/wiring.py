@@ -27,6 +27,7 @@ from leaderlease.controller.quorums.old_nodes import OldNodes
 from leaderlease.controller.reconcilers.lease import LeaseReconciler
 from leaderlease.controller.reconcilers.pod import PodReconciler, queue_pod
 from leaderlease.controller.reconcilers.quorum import QuorumReconciler
+from leaderlease.controller.reconcilers.stand_in import StandIn
 from leaderlease.controller.seals.runner import Seals
 from leaderlease.controller.writer import Writer
 from leaderlease.net.tls_reload import ClientTls
@@ -81,6 +82,7 @@ class Replica:
 
         # The reconcilers, which the workers call.
         self.leases = LeaseReconciler(settings, api, cache, queue, watchers, leadership, writer, self.seals)
+        self.stand_in = StandIn(settings, api, cache, watchers, leadership)
         self.pods = PodReconciler(settings, api, cache, watchers, self.ca_bundle)
         own_checks = (self.expiry, self.lists, self.watches)
         self.quorums = QuorumReconciler(

@@ -1,7 +1,7 @@
 """Takes keys from the work queue, and passes each one to its reconciler.
 
 A key only says that an object may have changed, so the reconciler checks its full state. Every replica watches, but
-only the one that may write reconciles. A failure for one key does not affect other keys.
+only the one that may write reconciles; the others can stand in. A failure for one key does not affect other keys.
 """
 
 import asyncio
@@ -27,9 +27,11 @@ async def work(replica: Replica) -> None:
     await replica.queue.work(partial(_reconcile, replica))
 
 
-async def _run_pass(replica: Replica, key: QueueKey) -> float | None:
+async def _run_pass(replica: Replica, key: QueueKey, *, may_write: bool) -> float | None:
     with replica.writer.reconciling(key) as writes:
         match key.subject:
+            case Subject.LEASE if not may_write:
+                return await replica.stand_in.reconcile(key, writes)
             case Subject.LEASE:
                 return await replica.leases.reconcile((key.namespace, key.name), writes)
             case Subject.QUORUM:
@@ -47,15 +49,18 @@ async def _reconcile(replica: Replica, key: QueueKey) -> float | None:
     await asyncio.sleep(replica.api.pause_s)
     if (rest_s := replica.api.pause_s) > 0:
         return rest_s
+    await replica.leadership.wait_while_silent()
     # The key is dropped. It is queued again when its namespace is listed, or this replica may write.
-    if not replica.lists.is_listed(namespace) or not replica.leadership.can_write_status():
+    may_write = replica.leadership.can_write_status()
+    if not replica.lists.is_listed(namespace) or not (may_write or replica.stand_in.is_needed(key)):
         return None
     began = time.perf_counter()
     try:
-        pause_s = await _run_pass(replica, key)
-        result = "error" if replica.writer.failures(key) else "ok" if pause_s is None else "again"
+        pause_s = await _run_pass(replica, key, may_write=may_write)
+        outcome = "error" if replica.writer.failures(key) else "ok" if pause_s is None else "again"
+        result = outcome if may_write else "not_leading"
     except NotLeading:
-        result, pause_s = "not_leading", None
+        result, pause_s = "not_leading", None if may_write else 0.0
     except LeaderLeaseError as error:
         result, pause_s = "error", 0.0
         logger.warning("%s/%s: %s", namespace, name, error, extra=about(key.lease_name))

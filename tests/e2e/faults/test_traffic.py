@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube, many
+from e2e.harness.host_loss import ServedLease
 from e2e.harness.work import SERVICE, Caller, Work
 
 pytestmark = pytest.mark.slow
@@ -49,6 +50,17 @@ def test_every_service_routes_to_its_new_leader_after_a_host_is_lost(space: str)
     with kube.broken(("node", "kill", node), ("node", "start", node)):
         kube.until("every endpoint has moved", all_moved)
     kube.settle()
+
+
+@pytest.mark.alone
+def test_standby_routes_traffic_when_the_host_of_the_leader_and_the_active_operator_is_lost(work: Work) -> None:
+    served = ServedLease(work)
+    work.may_lose(served.job)
+    with kube.broken(("node", "partition", served.host), ("node", "heal", served.host)):
+        print(f"seconds without an answer: {served.unanswered_s()}")
+        log = kube.kubectl("logs", served.standby, "-n", kube.NAMESPACE, "--since=60s")
+    kube.settle()
+    assert "this standby routes traffic" in log
 
 
 def _endpoints(space: str) -> dict[str, str]:

@@ -200,7 +200,7 @@ class Work:
 class Caller:
     """A pod that sends 20 requests a second, each on a new connection, without retries. Only 200 is a success."""
 
-    def __init__(self, space: str, folder: Path, service: str = "app-leader:80") -> None:
+    def __init__(self, space: str, folder: Path, service: str = "app-leader:80", *, pod: str = "caller") -> None:
         self._folder = folder
         name, _, port = service.partition(":")
         variables = {"SERVICE": f"{name}.{space}.svc.cluster.local.:{port}", "JOURNAL": "/journal"}
@@ -212,7 +212,7 @@ class Caller:
             "resources": {"requests": {"cpu": "100m"}},
             "volumeMounts": [{"name": "journal", "mountPath": "/journal"}],
         }
-        metadata = {"name": "caller", "namespace": space, "labels": {"app": "caller"}}
+        metadata = {"name": pod, "namespace": space, "labels": {"app": "caller"}}
         spec = {"terminationGracePeriodSeconds": 1, "containers": [container], "volumes": [_shared(folder)]}
         # If the name is looked up too early, DNS caches the negative result.
         kube.until(f"Service {name} exists", lambda: kube.get("service", name, "-n", space))
@@ -222,8 +222,18 @@ class Caller:
 
     def answers(self, since_ms: float) -> list[str]:
         """Return the response bodies in request order, with an empty string for each failure."""
+        return [who for at_ms, who in self._requests() if at_ms > since_ms]
+
+    def _requests(self) -> list[tuple[float, str]]:
         lines = (json.loads(line) for _, line in new_lines(self._folder, {}, "requests.jsonl"))
-        return [one["who"] for one in sorted(lines, key=lambda one: one["at"]) if one["at"] > since_ms]
+        return sorted((one["at"], one["who"]) for one in lines)
+
+    def pause_s(self, old: str, new: str) -> float:
+        """Wait until the pod ``new`` answers, and return the seconds since the last request that ``old`` answered."""
+        kube.until(f"{new} answers", lambda: new in self.answers(0), poll_s=0.5)
+        requests = self._requests()
+        first_ms = min(at_ms for at_ms, who in requests if who == new)
+        return (first_ms - max(at_ms for at_ms, who in requests if who == old)) / 1000
 
     def wait_steady(self) -> str:
         """Wait until ``STEADY_REQUESTS`` new requests succeed in a row, and return the last response body."""

@@ -9,20 +9,26 @@
   declaration is lost during recovery into a new era, existing candidates keep waiting instead of receiving an error.
 - Before it competes, a replica corrects the duration that another release has declared. It leaves an
   administrator's declaration alone.
+- The active replica is *silent* if it has not renewed for ``SILENT_MS``. A standby then stands in for it, and routes
+  traffic to new leaders. The silent replica starts no pass until it has renewed, because its view may be out of date.
 """
 
 import asyncio
 import contextlib
 import logging
+import math
+import time
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from leaderlease.client.lease import Lease
+from leaderlease.client.core.calls import CHECK_PERIOD_MS
+from leaderlease.client.lease import Grant, Lease
 from leaderlease.controller.connections.news import News
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.connections.reporter import Reporter
 from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.settings import OWN_LEASE, Settings
+from leaderlease.diagnosis.stalls import unrenewed_ms
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
@@ -31,13 +37,20 @@ LEASE_DURATION_MS: Final = 8_000
 """The duration of the operator's own lease. Another replica takes over at most this long after a crash.
 
 The event loop that renews it also reads the lists of all objects, which takes seconds if it gets little CPU time.
-A longer lease would leave the next replica no time to correct the Services within 10 s of the loss of a host.
+A thread would not help much, because decoding a list and collecting garbage stop all threads.
 """
 SOURCE: Final = "operator"
+SILENT_MS: Final = 2 * CHECK_PERIOD_MS
+"""A holder that obeys requests to step down renews with each check of its node, whatever the duration is (S17).
+
+This is less than the 2.5 s that the election after a dead host takes at least, with the default duration.
+"""
+SILENCE_KEPT_S: Final = 0.15
+"""How long one read of the operator's lease serves all the LeaderLeases that ask whether its holder is silent."""
 RETRY_S: Final = 0.5
 """The delay between attempts to acquire the operator's lease."""
 PERIOD_S: Final = 0.1
-"""How often a replica checks whether it may write status, while it is blind, or is active and may not yet."""
+"""How often a replica checks whether it may write status, while it is blind or silent, or is active and may not yet."""
 DECLARED_EVERY_S: Final = 1.0
 """How often a standby checks that its lease is declared."""
 RELEASE_TIMEOUT_S: Final = 2.0
@@ -66,6 +79,10 @@ class Leadership:
         self.name = f"{self.settings.namespace}/{OWN_LEASE}"
         self._is_announced = False
         self.news = News()
+        self._reading = asyncio.Lock()
+        self._read_s = -math.inf
+        self._silent_term = self._logged_term = 0
+        """The term of the active replica if the last read found it silent, or else 0; and the last such term."""
 
     @property
     def is_held(self) -> bool:
@@ -93,6 +110,45 @@ class Leadership:
         if self.is_held:
             return watcher is not None and watcher.settled_view.is_available and watcher.is_history_known
         return bool(self._is_blind()) and self.reporter.is_chosen
+
+    @property
+    def is_standing_in(self) -> bool:
+        """Whether this standby has just found the active replica silent."""
+        return bool(self._silent_term) and time.monotonic() < self._read_s + SILENT_MS / 1000
+
+    async def stand_in(self) -> bool:
+        """Ask a majority whether the active replica is silent, and return ``is_standing_in``.
+
+        Raises:
+            LeaderLeaseError: The quorum did not answer.
+        """
+        watcher = self.watchers.get(self.settings.lease_quorum)
+        if watcher is None or watcher.client is None:
+            return False
+        client = watcher.client
+        async with self._reading:
+            if time.monotonic() >= self._read_s + SILENCE_KEPT_S:
+                info = await client.get(self.name)
+                self._silent_term = info.term if info is not None and unrenewed_ms(info) >= SILENT_MS else 0
+                self._read_s = time.monotonic()
+        if self._silent_term not in (0, self._logged_term):
+            self._logged_term = self._silent_term
+            logger.warning(
+                "%s: the active replica has not renewed for %g s, so this standby routes traffic to new leaders",
+                self.name,
+                SILENT_MS / 1000,
+                extra=about(self.name, term=self._silent_term),
+            )
+        return self.is_standing_in
+
+    async def wait_while_silent(self) -> None:
+        """If this replica is active and silent, wait until it has renewed or lost its lease."""
+        while self._is_silent():  # noqa: ASYNC110  (the end of the lease depends on the clock, not on an event)
+            await asyncio.sleep(PERIOD_S)
+
+    def _is_silent(self) -> bool:
+        # It counts from the sending of a renewal, so this replica stops before a standby begins.
+        return self._lease is not None and self.is_held and Grant.of(self._lease).unrenewed_ms() >= SILENT_MS
 
     def _is_blind(self) -> bool | None:
         """Return whether this replica is unable to reach a majority, or None if it has not tried to connect yet."""
