@@ -53,6 +53,10 @@ def parse_schedule(period: object, zone: object, *, is_command: bool = False) ->
     cron = Cron(" ".join(fields), UTC if zone is None else _zone(zone, zone_field))
     if zone is None and (set(fields[1:]) != {"*"} or _loses_local_ticks(cron)):
         raise ConfigError(f"{zone_field} is missing: {shown(period)} needs {ZONES}")
+    try:
+        cron.tick_at(time.time())
+    except StopIteration:
+        refuse(field, period, f"a cron expression that has a tick, but summer time in {cron.zone} skips all of them")
     return cron
 
 

@@ -142,6 +142,11 @@ def test_bad_period_is_refused_with_its_reason(period: object, reason: str) -> N
         parse_schedule(period, "UTC")
 
 
+def test_expression_whose_ticks_are_all_in_the_skipped_hour_is_refused() -> None:
+    with raises(ConfigError, "period", "summer time", "America/New_York"):
+        parse_schedule("*/5 2 * mar sun#2", "America/New_York")
+
+
 @pytest.mark.parametrize(
     ("period", "zone", "reason"),
     [
