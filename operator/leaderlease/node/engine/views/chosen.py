@@ -6,6 +6,7 @@ lease.
 
 import logging
 from collections.abc import Callable
+from copy import copy
 from itertools import pairwise
 from typing import Final
 
@@ -127,7 +128,7 @@ class ChosenValues:
         if correction is not None and value.term > view.term and not correction.is_live(self._now_ms()):
             # The next term has begun before a majority could confirm the expiry. If this node was away and has missed
             # that beginning too, the holder may as well have released the lease.
-            if is_next or self._has_seen_last_renewal(view):
+            if is_next or self._has_seen_last_renewal(view.signs):
                 self.expired(name, view.term, correction)
         elif is_next and (signs := view.signs) is not None and self._has_run_out(view, signs, correction):
             renewed_ms = None if signs.renewed_ms == UNSEEN else signs.renewed_ms
@@ -163,11 +164,14 @@ class ChosenValues:
         view = self._view(name)
         renewed_ms = view.signs.renewed_ms if view.signs is not None else UNSEEN
         since_ms = timer_start_ms(timer) if renewed_ms == UNSEEN else renewed_ms
-        self.ended(name, term, "expired", since_ms, is_late=not self._has_seen_last_renewal(view))
+        self.ended(name, term, "expired", since_ms, is_late=not self._has_seen_last_renewal(view.signs))
 
     def note_renewal(self, view: View, register: Register) -> Signs:
         """Note the last renewal of the local register, before another term overwrites it. Return the term's signs."""
-        signs = view.signs = view.signs or Signs()
+        view.signs = self._add_renewal(view.signs or Signs(), view, register)
+        return view.signs
+
+    def _add_renewal(self, signs: Signs, view: View, register: Register) -> Signs:
         if register.value is not None and register.value.term == view.term:
             signs.own_ms = max(signs.own_ms, self.absence.sent_ms(signs.renewal_in(register), view.recorded_at_ms))
             signs.renewed_ms = max(signs.renewed_ms, signs.own_ms)
@@ -181,11 +185,9 @@ class ChosenValues:
         view = self.view_of(key)
         if view is None or register is None or register.value is None or not view.term == register.value.term == term:
             return None
-        signs = view.signs or Signs()
-        own_ms = max(signs.own_ms, self.absence.sent_ms(signs.renewal_in(register), view.recorded_at_ms))
-        if own_ms == UNSEEN or own_ms < self.absence.back_ms:
-            return None
-        return self._now_ms() - max(own_ms, signs.renewed_ms)
+        # A copy, because a client's question must not change what this node reports later.
+        signs = self._add_renewal(copy(view.signs or Signs()), view, register)
+        return self._now_ms() - signs.renewed_ms if self._has_seen_last_renewal(signs) else None
 
     def is_behind(self, view: View) -> bool:
         """Return whether a view has not been confirmed since this node was last without a majority."""
@@ -372,8 +374,8 @@ class ChosenValues:
         self.corrections.pop(name, None)
         self.names.removed(name)
 
-    def _has_seen_last_renewal(self, view: View) -> bool:
-        return view.signs is not None and view.signs.own_ms != UNSEEN and view.signs.own_ms >= self.absence.back_ms
+    def _has_seen_last_renewal(self, signs: Signs | None) -> bool:
+        return signs is not None and signs.own_ms != UNSEEN and signs.own_ms >= self.absence.back_ms
 
     def _has_run_out(self, view: View, signs: Signs, correction: Register | None) -> bool:
         """Return whether a term has expired unnoticed, given that the next one begins now."""
