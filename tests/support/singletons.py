@@ -19,6 +19,19 @@ from support.waiting import PATIENCE_S
 
 ADDRESS = "127.0.0.2"
 """The pod's address. A probe of 127.0.0.1 would miss a program that listens only here."""
+FIPS = """openssl_conf = init
+config_diagnostics = 1
+[init]
+providers = providers
+alg_section = algorithms
+[providers]
+fips = fips
+[fips]
+activate = 1
+[algorithms]
+default_properties = fips=yes
+"""
+"""An OpenSSL configuration that demands a module which our copy of the library lacks."""
 
 
 @pytest.fixture(scope="session")

@@ -7,15 +7,11 @@ inherit them.
 import signal
 import sys
 from collections.abc import Collection
-from difflib import get_close_matches
-from typing import Final
+from functools import partial
 
+from leaderlease.conventions.singleton import VARIABLE_ADDRESS
 from leaderlease.run.singleton.isolation import ignore_image, program_environment
 from leaderlease.run.singleton.state import STARTING, State
-
-PREFIX: Final = "LEADERLEASE_"
-SIMILARITY_MIN: Final = 0.85
-"""Minimum difflib similarity at which a variable counts as a misspelling of an option."""
 
 
 def main(script: str, *argv: str) -> int:
@@ -37,21 +33,24 @@ def main(script: str, *argv: str) -> int:
     options = {variable_of(one.opts[0]): one for one in run.params if isinstance(one, click.Option)}
     for variable, option in options.items():
         option.envvar, option.show_envvar = option.envvar or variable, True
-    if mistake := _misspelling(environment, options):
-        print(f"{cli.PROGRAM}: {mistake}", file=sys.stderr)
-        return cli.EXIT_USAGE
+    # click calls this when the log has its format, and before it can miss an option whose variable is misspelt.
+    cli.root.callback = partial(_refuse_misspelling, environment.keys() - {VARIABLE_ADDRESS}, options)
     command = argv[1:] if argv[:1] == ("--",) else argv
     return cli.main(["run", "--", *command], obj=Singleton(state, environment))
 
 
-def _misspelling(given: Collection[str], known: Collection[str]) -> str:
-    """Describe a variable that is almost that of an option. Without its period, a job could run twice."""
-    options = [name.removeprefix(PREFIX) for name in known]
-    for name in given:
-        if name.startswith(PREFIX) and name not in known:
-            for near in get_close_matches(name.removeprefix(PREFIX), options, 1, SIMILARITY_MIN):
-                return f"variable {name}: unknown option; did you mean {PREFIX}{near}?"
-    return ""
+def _refuse_misspelling(given: Collection[str], known: Collection[str]) -> None:
+    """Refuse a variable that is almost that of an option. Without its period, a job could run twice."""
+    from leaderlease.cli.types import SIMILARITY_MIN, VARIABLE_PREFIX
+    from leaderlease.errors import ConfigError
+
+    options = [name.removeprefix(VARIABLE_PREFIX) for name in known]
+    for name in sorted(given):
+        if name.startswith(VARIABLE_PREFIX) and name not in known:
+            from difflib import get_close_matches
+
+            for near in get_close_matches(name.removeprefix(VARIABLE_PREFIX), options, 1, SIMILARITY_MIN):
+                raise ConfigError(f"variable {name}: unknown option; did you mean {VARIABLE_PREFIX}{near}?")
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ import contextlib
 import math
 import os
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 import click
 from click.core import ParameterSource
@@ -17,6 +17,10 @@ from leaderlease.conventions.namespace import full_name
 from leaderlease.parsing.names import parse_declarable_name, parse_lease, plain_identity
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds
 from leaderlease.parsing.values import LOG_FORMATS, LOG_LEVELS, parse_restriction, parse_switch, refuse
+
+VARIABLE_PREFIX: Final = "LEADERLEASE_"
+SIMILARITY_MIN: Final = 0.85
+"""Minimum difflib similarity at which a variable, a label or an annotation counts as a misspelling of ours."""
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 8.4 only
@@ -64,7 +68,7 @@ class _Seconds(float):
 
 def variable_of(flag: str) -> str:
     """Return the environment variable for a flag, for example LEADERLEASE_DATA for --data."""
-    return "LEADERLEASE_" + flag.partition("/")[0].removeprefix("--").replace("-", "_").upper()
+    return VARIABLE_PREFIX + flag.partition("/")[0].removeprefix("--").replace("-", "_").upper()
 
 
 def option(*names: str, downward: str = "", **attributes: Any) -> Callable[[click.decorators.FC], click.decorators.FC]:

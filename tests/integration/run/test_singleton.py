@@ -1,5 +1,6 @@
 """The copy of the wrapper, and the probes that injection writes for it. ``tests/e2e`` has the kubelet."""
 
+import json
 import os
 import signal
 import socket
@@ -21,24 +22,12 @@ from leaderlease.conventions import singleton
 from leaderlease.run.singleton.state import LEADER, STANDBY, STARTING
 from support.durations import LONG_LEASE
 from support.refusals import names
-from support.singletons import ADDRESS, Container
+from support.singletons import ADDRESS, FIPS, Container
 from support.waiting import until
 from support.wrappers import Runs, end, is_alive, next_line
 
 type Make = Callable[..., Container]
 FAILS = {"exec": {"command": ["false"]}}
-FIPS = """openssl_conf = init
-config_diagnostics = 1
-[init]
-providers = providers
-alg_section = algorithms
-[providers]
-fips = fips
-[fips]
-activate = 1
-[algorithms]
-default_properties = fips=yes
-"""
 
 
 @pytest.fixture
@@ -197,6 +186,13 @@ def test_bad_variable_is_named(runs: Runs, container: Make, variable: str, word:
     names(err, f"LEADERLEASE_{variable}", word)
 
 
+def test_misspelt_variable_is_refused_in_the_log_format(runs: Runs, container: Make) -> None:
+    variables = {"LEADERLEASE_LEASE": "", "LEADERLEASE_LEAS": runs.lease, "LEADERLEASE_LOG_FORMAT": "json"}
+    code, _, err = end(start(runs, container(), **variables))
+    assert code == 2
+    names(str(json.loads(err)), "did you mean LEADERLEASE_LEASE?")
+
+
 def test_openssl_configuration_of_the_image_is_ignored(
     runs: Runs, container: Make, serve: Callable[..., Any], tmp_path: Path
 ) -> None:
@@ -288,6 +284,20 @@ def test_http_probe_decides_like_the_kubelet(
     made = leader(container, ports=[{"name": "web", "containerPort": serve().server_port}], readinessProbe=probe)
     found = made.probe("readiness")
     assert failure in found if failure else found == ""
+
+
+@pytest.mark.parametrize(("role", "module"), [(STANDBY, "signal"), (LEADER, "ctypes")])
+def test_https_probe_imports_only_what_it_needs(
+    container: Make, serve: Callable[..., Any], role: str, module: str
+) -> None:
+    get = {"port": serve(is_tls=True).server_port, "scheme": "HTTPS"}
+    made = container(livenessProbe={"httpGet": get, "timeoutSeconds": 30})
+    made.state.report(role)
+    words = made.words(made.spec["livenessProbe"]["exec"]["command"])
+    words.insert(words.index("-ISB"), "-Ximporttime")
+    imported = subprocess.run(words, env=made.environment, capture_output=True, text=True, check=True).stderr.split()
+    assert "os" in imported
+    assert module not in imported
 
 
 def test_http_probe_sends_the_request_of_the_kubelet(container: Make, serve: Callable[..., Any]) -> None:

@@ -16,6 +16,11 @@ def program_environment() -> dict[str, str]:
     return environment
 
 
+def ignore_openssl_configuration() -> None:
+    """Do the part of :func:`ignore_image` that TLS needs. The rest would add a tenth to the CPU time of a probe."""
+    os.environ["OPENSSL_CONF"] = os.devnull
+
+
 def ignore_image() -> None:
     """Ignore the image's OpenSSL configuration, time zones and name service modules. Call this before using any.
 
@@ -23,7 +28,7 @@ def ignore_image() -> None:
     """
     import ctypes
 
-    os.environ["OPENSSL_CONF"] = os.devnull
+    ignore_openssl_configuration()
     os.environ["PYTHONTZPATH"] = ""
     configure = ctypes.CDLL(None)["__nss_configure_lookup"]
     configure(b"hosts", b"files dns")

@@ -4,7 +4,7 @@ import os
 import socket
 
 from leaderlease.conventions.singleton import VARIABLE_ADDRESS
-from leaderlease.run.singleton.isolation import ignore_image
+from leaderlease.run.singleton.isolation import ignore_image, ignore_openssl_configuration
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ def _ask(scheme: str, host: str, port: str, request: str) -> tuple[int, str]:
     """
     connection = connect(host, port)
     if scheme == "https":
-        ignore_image()
+        ignore_openssl_configuration()
         import ssl
 
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

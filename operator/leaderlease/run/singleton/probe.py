@@ -13,7 +13,6 @@ The script shares the container's CPU limit, so it imports only what its check n
 """
 
 import os
-import signal
 import sys
 import time
 
@@ -53,6 +52,7 @@ def _check(words: list[str], state: State, start: str) -> str:
 
 def _act(action: str, timeout_s: int, words: list[str]) -> str:
     """Run one of the kubelet's actions. The script keeps the time, because a slow startup probe must not fail it."""
+    import signal
 
     def time_out(_number: int, _frame: object) -> None:
         raise TimeoutError(f"timed out after {timeout_s} s")
@@ -76,6 +76,8 @@ def _act(action: str, timeout_s: int, words: list[str]) -> str:
 
 
 def _execute(words: list[str]) -> str:
+    import signal
+
     ignored_by_python = (signal.SIGPIPE, signal.SIGXFSZ)
     pid = os.posix_spawnp(words[0], words, program_environment(), setpgroup=0, setsigdef=ignored_by_python)
     try:
