@@ -16,12 +16,13 @@ import asyncio
 import contextlib
 import time
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from itertools import chain
 from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.client.queries import list_awaited
 from leaderlease.client.sdk import Client
 from leaderlease.diagnosis.jobs import FAILED, UNFINISHED, read_jobs
 from leaderlease.diagnosis.sets import read_parts
@@ -207,7 +208,8 @@ class TableFeed:
         listed = await self._recent(client)
         now_ms = round(time.time() * 1_000)
         infos: dict[str, LeaseInfo | None] = {info.name: info for info in listed}
-        for other in chain.from_iterable(await asyncio.gather(*map(self._ask_witness, witnesses))):
+        lists = await asyncio.gather(*(_within(self._recent(one), WITNESS_TIMEOUT_S) for one in witnesses))
+        for other in chain.from_iterable(lists):
             own = infos.get(other.name)
             if own is None or _progress(own) < _progress(other):
                 infos[other.name] = other
@@ -232,7 +234,7 @@ class TableFeed:
         return listed
 
     async def _list_candidates(self, own: list[LeaseInfo], others: Sequence[Client]) -> None:
-        lists = await asyncio.gather(*(self._ask_witness(client, CANDIDATES_TIMEOUT_S) for client in others))
+        lists = await asyncio.gather(*(_within(list_awaited(one, self.prefix), CANDIDATES_TIMEOUT_S) for one in others))
         waiting: defaultdict[str, list[str]] = defaultdict(list)
         for info in chain(own, *lists):
             if info.candidates:
@@ -250,12 +252,6 @@ class TableFeed:
     async def _recent(self, client: Client) -> list[LeaseInfo]:
         """List the leases without the vacant ones that are only on disk. They could crowd out those that are held."""
         return await client.list(self.prefix, recent=True)
-
-    async def _ask_witness(self, client: Client, timeout_s: float = WITNESS_TIMEOUT_S) -> list[LeaseInfo]:
-        with contextlib.suppress(LeaderLeaseError, TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                return await self._recent(client)
-        return []
 
     async def _read_declarations(self, client: Client) -> dict[str, Spec]:
         if not self._refusal_of_declarations:
@@ -277,6 +273,14 @@ class TableFeed:
             for name, one in results.items()
         }
         return counts, {name: SetRow(0) for name in counts if name not in listing.jobs}
+
+
+async def _within(listing: Awaitable[list[LeaseInfo]], timeout_s: float) -> list[LeaseInfo]:
+    """Return another node's list, or no leases if that node does not give it in time."""
+    with contextlib.suppress(LeaderLeaseError, TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            return await listing
+    return []
 
 
 async def _count_parts(client: Client, specs: dict[str, Spec]) -> dict[str, SetRow]:

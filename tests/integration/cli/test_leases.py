@@ -12,6 +12,8 @@ import pytest
 import yaml
 
 from leaderlease import blocking
+from leaderlease.cli import leases
+from leaderlease.cli.connection import Connection
 from leaderlease.cli.output import Stream, Table, show
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
 from support import messages as said
@@ -195,6 +197,30 @@ def test_last_endpoints_override_earlier_ones_with_a_warning(ask: Cli, endpoints
 
 def test_mode_option_is_case_insensitive(ask: Cli) -> None:
     assert json.loads(ask("declare", "ops/b", "--mode", "paused", "-o", "json").out)["mode"] == "Paused"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_set", [False, True], ids=["list", "set"])
+def test_get_at_all_nodes_shows_the_candidates_of_each(
+    quorum: LocalQuorum, holder: blocking.Client, capsys: pytest.CaptureFixture[str], is_set: bool
+) -> None:
+    name = "all/keys/one" if is_set else "all/one"
+    holder.declare("all/keys", duration=LONG_LEASE, keys=True)
+    connection = Connection(tuple(quorum.endpoints), None, PATIENCE_S, has_all_nodes=True)
+
+    def candidates() -> list[str]:
+        if is_set:
+            leases._show_lease(connection, "all/keys", "json")
+        else:
+            leases._show_list(connection, "all/", "json")
+        return json.loads(capsys.readouterr().out)["items"][0]["candidates"]
+
+    with (
+        holder.acquire(name, "alice", duration=LONG_LEASE),
+        Candidate(quorum.endpoints[0], name, "bob"),
+        Candidate(quorum.endpoints[-1], name, "carol"),
+    ):
+        until("both wait", lambda: candidates() == ["bob", "carol"])
 
 
 # --- transfer ------------------------------------------------------------------------------------------------

@@ -5,19 +5,23 @@ import contextlib
 import signal
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trustme
 
 from leaderlease import blocking
 from leaderlease.cli.connection import Connection
+from leaderlease.client.requester import Requester
 from leaderlease.load.members import write_released
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.paxos.unloaded import VACANT_KEPT
 from leaderlease.ui import monitor, probe
 from leaderlease.ui.feed import TableFeed
 from leaderlease.ui.table import Table
+from leaderlease.wire.session import Leases
 from support.certificates import issue_files
+from support.commands import Candidate
 from support.program import free_ports
 from support.ui import Tab, Ui, serve
 from support.waiting import PATIENCE_S, until, until_answer, until_async
@@ -190,6 +194,38 @@ async def test_table_is_not_current_as_soon_as_frozen_nodes_are_late(
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@pytest.mark.slow
+async def test_other_nodes_send_only_the_leases_for_which_candidates_wait(
+    quorum: LocalQuorum, client: blocking.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("awaited/yes", "awaited/no"):
+        client.acquire(name, "alice", duration="10m")
+    connection, table = Connection(tuple(quorum.endpoints), None, PATIENCE_S), Table()
+    probes = [probe.Probe(endpoint, connection.connected) for endpoint in quorum.endpoints]
+    feed = TableFeed(table, probes, prefix="awaited/", own_prefix="")
+    read_pages, senders = Requester.read_pages, set()
+
+    async def note_sender(requester: Requester, *arguments: Any) -> list[Any]:
+        is_first = not feed.is_current
+        pages = await read_pages(requester, *arguments)
+        if not is_first and isinstance(pages[0], Leases) and any(one.name == "awaited/no" for one in pages[0].items):
+            senders.add(requester)
+        return pages
+
+    monkeypatch.setattr(Requester, "read_pages", note_sender)
+    tasks = [asyncio.create_task(one.run()) for one in (*probes, feed)]
+    try:
+        with contextlib.ExitStack() as candidates:
+            for number, endpoint in enumerate(quorum.endpoints):
+                candidates.enter_context(Candidate(endpoint, "awaited/yes", f"standby-{number}"))
+            await until_async(lambda: senders and len(table.rows["awaited/yes"].waiting) == len(probes))
+        assert len(senders) == 1
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 @pytest.mark.slow

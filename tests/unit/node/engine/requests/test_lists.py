@@ -116,3 +116,19 @@ def test_pages_have_each_lease_once_if_some_were_only_announced(kept: int, monke
         after = answer.after
     expected = dict.fromkeys(stored, "vacant") | dict.fromkeys(announced, "held")
     assert (found, after) == (sorted(expected.items()), "")
+
+
+def test_pages_of_awaited_leases_have_only_those_with_a_candidate_at_this_node() -> None:
+    cluster = Cluster()
+    held = names(7)
+    for name in held:
+        holding(cluster, name=name)
+    for member, name in ((3, held[1]), (2, held[2]), (3, held[6])):
+        cluster[member].client("bob").acquire(BOB, name=name)
+    cluster.run()
+    pages, after = [], ""
+    for _ in range(4):
+        answer = page(cluster, 3, after=after, limit=2, is_awaited=True)
+        pages.append([(info.name, info.candidates) for info in answer.items])
+        after = answer.after
+    assert (pages, after) == ([[(held[1], ("bob",))], [], [], [(held[6], ("bob",))]], "")
