@@ -21,28 +21,40 @@ TURNS = 9
 LEASES = 10_000
 LIST_TURNS = 3
 BATCH = 100
+PLUGIN_GET = """
+import sys
+from leaderlease.cli import connection, leases
+leases._show_list(connection.Connection((sys.argv[1],) * 3, None, 60, has_all_nodes=True), "", "json")
+"""
+"""The plugin's ``get`` without kubectl. It asks each of three nodes for its candidates."""
 
 
 def cpu_ms(words: list[str], environment: dict[str, str]) -> float:
-    """Run Python, and return the CPU time of the process and its children."""
+    """Run a command, and return the CPU time of the process and its children."""
 
     def used_ms() -> float:
         usage = resource.getrusage(resource.RUSAGE_CHILDREN)
         return (usage.ru_utime + usage.ru_stime) * 1000
 
     before_ms = used_ms()
-    subprocess.run([sys.executable, *words], env=environment, check=True, capture_output=True)
+    subprocess.run(words, env=environment, check=True, capture_output=True)
     return used_ms() - before_ms
 
 
-def measure(commands: dict[str, list[str]], checkouts: dict[str, dict[str, str]], turns: int) -> None:
-    """Print the median time of each command in each checkout."""
+def measure(
+    commands: dict[str, list[str]],
+    checkouts: dict[str, dict[str, str]],
+    turns: int,
+    programs: dict[str, list[str]] | None = None,
+) -> None:
+    """Print the median time of each command in each checkout. The commands are arguments of Python, or ``programs``."""
     times: dict[tuple[str, str], list[float]] = {(title, name): [] for title in commands for name in checkouts}
     for _ in range(turns + 1):
         for (title, name), found in times.items():
-            found.append(cpu_ms(commands[title], checkouts[name]))
+            program = programs[name] if programs else [sys.executable]
+            found.append(cpu_ms([*program, *commands[title]], checkouts[name]))
     for title in commands:
-        medians = (f"{statistics.median(times[title, name][1:]):6.0f} ms {name}" for name in checkouts)
+        medians = (f"{statistics.median(times[title, name][1:]):6.1f} ms {name}" for name in checkouts)
         print(f"{title:32}", *medians, flush=True)
 
 
@@ -50,6 +62,7 @@ async def measure_lists(endpoints: str, checkouts: dict[str, dict[str, str]]) ->
     """Hold many leases, and measure their list."""
     get = ["-m", "leaderlease", "get", "--endpoints", endpoints, "--timeout", "60s", "-o"]
     commands = {f"get -o {output}, {LEASES:,} leases": [*get, output] for output in ("json", "yaml")}
+    commands[f"the plugin's get, {LEASES:,} leases"] = ["-c", PLUGIN_GET, endpoints]
     async with leaderlease.connect(endpoints, timeout=60) as client:
         held = []
         for first in range(0, LEASES, BATCH):

@@ -6,6 +6,7 @@ endpoints, as the pods of a Deployment do.
 """
 
 import argparse
+import asyncio
 import contextlib
 import logging
 import multiprocessing
@@ -18,15 +19,21 @@ import time
 import uuid
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
+from itertools import batched
 from multiprocessing.connection import Connection
 from pathlib import Path
+from timeit import timeit
 
 import leaderlease
 from leaderlease import blocking
+from leaderlease.client.queries import raise_record
+from leaderlease.client.schedules import parse_schedule
 from leaderlease.load.scenarios import cpu_seconds
 from leaderlease.load.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
 from leaderlease.node.engine.requests.periods import JOBS_MAX
+from leaderlease.wire.session.periods import SUCCEEDED
 
 JOBS = "bench/jobs"
 DURATION = "3s"
@@ -38,6 +45,17 @@ CALLS = 200
 SETTLE_S = 5.0
 WAITING_S = 20.0
 CALL_MAX_S = 180.0
+LISTED = (10, 10_000)
+BATCH = 50
+SCHEDULES = (
+    (PERIOD, None),
+    ("* * * * *", None),
+    ("30 2 * * *", "Europe/Berlin"),
+    ("@yearly", "UTC"),
+    ("0 0 29 2 *", "America/New_York"),
+    ("59 23 L * *", "Australia/Lord_Howe"),
+    ("30 2 * 2 mon#5", "Europe/Berlin"),  # Once in 28 years.
+)
 
 
 @dataclass
@@ -71,14 +89,15 @@ class Site:
 
 
 @contextlib.contextmanager
-def new_site(*, has_tls: bool) -> Iterator[Site]:
+def new_site(*, has_tls: bool, has_job: bool = True) -> Iterator[Site]:
     with tempfile.TemporaryDirectory(prefix="leaderlease-once-per-") as name:
         folder = Path(name)
         with LocalQuorum(folder, options=tls_options(folder) if has_tls else ()) as quorum:
             site = Site(quorum, (None, None, folder / CA_FILE) if has_tls else None)
             with blocking.connect(quorum.endpoints, tls=site.tls) as client:
                 client.declare(JOBS, duration=DURATION, keys=True)
-            site.job(lambda: None)()
+            if has_job:
+                site.job(lambda: None)()
             yield site
 
 
@@ -209,27 +228,59 @@ def used_s(site: Site) -> float:
     return cpu_seconds(site.quorum.nodes) + os.times().children_user + os.times().children_system
 
 
+async def add_jobs(client: leaderlease.Client, count: int) -> None:
+    """Store the records of jobs that have succeeded, in sets that are as full as possible. The first is ``JOBS``."""
+    store = partial(raise_record, client, start_s=int(time.time()), step=SUCCEEDED, timeout_s=CALL_MAX_S)
+    for first in range(0, count, JOBS_MAX):
+        name = f"{JOBS}-{first}" if first else JOBS
+        await client.declare(name, duration=DURATION, keys=True)
+        for keys in batched(range(min(JOBS_MAX, count - first)), BATCH, strict=False):
+            await asyncio.gather(*(store(f"{name}/tenant-{key}") for key in keys))
+
+
+async def _fill(site: Site, count: int) -> None:
+    async with leaderlease.connect(site.quorum.endpoints, tls=site.tls) as client:
+        await add_jobs(client, count)
+
+
+def _list(site: Site, count: int, tries: int) -> None:
+    assert site.tls is not None
+    flags = ("--endpoints", ",".join(site.quorum.endpoints), "--tls-ca", str(site.tls[2]))
+    commands = (("get",), ("get", JOBS), ("get", JOBS, "-o", "json"), ("why", JOBS), ("why", f"{JOBS}/tenant-1"))
+    for words in commands:
+        times_s, cpus_s = [], []
+        for _ in range(tries):
+            began_s, before_s = time.monotonic(), used_s(site)
+            subprocess.run([sys.executable, "-m", "leaderlease", *words, *flags], capture_output=True, check=True)
+            times_s.append(time.monotonic() - began_s)
+            cpus_s.append(used_s(site) - before_s)
+        print(
+            f"{' '.join(words)} with {count:,} jobs, s: {spread(times_s)}; CPU of command and nodes, s: "
+            f"{spread(cpus_s)}; load average {os.getloadavg()[0]:.1f}"
+        )
+
+
 def listing(options: argparse.Namespace) -> None:
-    """Time the commands that list a full set of jobs, with TLS and including the start of Python."""
-    with new_site(has_tls=True) as site:
-        for _ in range(JOBS_MAX - 1):  # A new site has one job.
-            site.job(lambda: None)()
-        assert site.tls is not None
-        flags = ("--endpoints", ",".join(site.quorum.endpoints), "--tls-ca", str(site.tls[2]))
-        for words in (("get", JOBS), ("get", JOBS, "-o", "json"), ("why", JOBS)):
-            times_s, cpus_s = [], []
-            for _ in range(options.tries):
-                began_s, before_s = time.monotonic(), used_s(site)
-                subprocess.run([sys.executable, "-m", "leaderlease", *words, *flags], capture_output=True, check=True)
-                times_s.append(time.monotonic() - began_s)
-                cpus_s.append(used_s(site) - before_s)
-            print(
-                f"{' '.join(words)} with {JOBS_MAX:,} jobs, s: {spread(times_s)}; CPU of command and nodes, s: "
-                f"{spread(cpus_s)}; load average {os.getloadavg()[0]:.1f}"
-            )
+    """Time the commands that list jobs, with TLS and including the start of Python."""
+    for count in LISTED:
+        with new_site(has_tls=True, has_job=False) as site:
+            asyncio.run(_fill(site, count))
+            _list(site, count, options.tries)
 
 
-PARTS = {"crowd": crowd, "cost": cost, "waiting": waiting, "listing": listing}
+def cron(options: argparse.Namespace) -> None:
+    """Time what a schedule adds to the decorator and to each call. ``run --once-per`` pays each once."""
+    began_s = time.process_time()
+    parse_schedule("@daily", "Europe/Paris")
+    print(f"CPU of the first cron expression, with its imports, ms: {1000 * (time.process_time() - began_s):.1f}")
+    for period, zone in SCHEDULES:
+        cpu_s = partial(timeit, timer=time.process_time, number=CALLS)
+        parse_s = cpu_s(partial(parse_schedule, period, zone))
+        tick_s = cpu_s(partial(parse_schedule(period, zone).tick_at, time.time()))
+        print(f"{period} in {zone}, CPU, ms: decorator {1000 * parse_s / CALLS:.2f}, call {1000 * tick_s / CALLS:.2f}")
+
+
+PARTS = {"crowd": crowd, "cost": cost, "waiting": waiting, "listing": listing, "cron": cron}
 
 
 def main() -> None:
