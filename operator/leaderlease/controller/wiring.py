@@ -82,7 +82,7 @@ class Replica:
 
         # The reconcilers, which the workers call.
         self.leases = LeaseReconciler(settings, api, cache, queue, watchers, leadership, writer, self.seals)
-        self.stand_in = StandIn(settings, api, cache, watchers, leadership)
+        self.stand_in = StandIn(settings, api, cache, queue, watchers, leadership)
         self.pods = PodReconciler(settings, api, cache, watchers, self.ca_bundle)
         own_checks = (self.expiry, self.lists, self.watches)
         self.quorums = QuorumReconciler(

@@ -10,7 +10,8 @@ BY_ROLE = "by-role"
 
 def active_operator() -> str:
     """Return the holder of the operator's own lease, which is the name of a pod, or an empty string."""
-    found = json.loads(plugin.run("get", f"{kube.NAMESPACE}/operator", "-o", "json").out)
+    command = str(plugin.PROGRAMS / "kubectl-leaderlease")
+    found = json.loads(kube.run(command, "get", f"{kube.NAMESPACE}/operator", "-o", "json"))
     return str((found["holder"] or {}).get("name", ""))
 
 

@@ -17,8 +17,8 @@ from support.waiting import until
 
 OWN = "leaderlease-system/operator"
 OLD, NEW = "10.0.0.10", "10.0.0.11"
-LOOKS = 7
-"""With its backoff, a standby looks this often only after more than the time that counts as silence."""
+LOOKS = 5
+"""A standby looks at most once a second, so this takes longer than the time that counts as silence."""
 
 
 class Scene:

@@ -1,6 +1,7 @@
 """What keeps a standby and a silent active replica from routing traffic to an earlier leader."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
 
@@ -10,20 +11,24 @@ from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, Label
 from leaderlease.controller.apply import is_routing
-from leaderlease.controller.connections.leadership import SILENT_MS
+from leaderlease.controller.connections.leadership import SILENT_S
 from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.queue import QueueKey
 from leaderlease.controller.kube.resource import ENDPOINT_SLICE, LEADER_LEASE
+from leaderlease.controller.leases.observe import Observer
+from leaderlease.controller.leases.observed import Observed
 from leaderlease.controller.wiring import Replica
 from leaderlease.controller.workers import work
+from leaderlease.errors import QuorumUnavailable
+from leaderlease.wire.session import LeaseInfo
 from support.controller import SETTINGS
-from support.observations import HEALTHY, SERVICE_SPEC, done, held, observed, plan, pod
+from support.observations import HEALTHY, SERVICE_SPEC, done, held, holder, observed, plan, pod
 from support.virtual_time import VirtualTime
 
 KEY = QueueKey.lease("shop", "billing")
 REPORTED = done(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(), pod("billing-1"))))
 MOVED = replace(REPORTED, history=held("billing-1", 2), holder_pod=REPORTED.pods[1])
-LONG_S = 60
+ROUTED = [ENDPOINT_SLICE, "standby", "leader"]
 
 
 @pytest.fixture
@@ -49,54 +54,80 @@ def kinds(actions: list[Action]) -> list[object]:
 
 
 def test_only_an_existing_slice_and_known_roles_count_as_routing() -> None:
-    assert kinds([one for one in plan(MOVED) if is_routing(one)]) == [ENDPOINT_SLICE, "standby", "leader"]
+    assert kinds([one for one in plan(MOVED) if is_routing(one)]) == ROUTED
     assert kinds([one for one in plan(replace(MOVED, endpoints=None)) if is_routing(one)]) == ["standby", "leader"]
     assert not any(map(is_routing, plan(replace(MOVED, quorum=None))))
 
 
-@pytest.mark.parametrize(("current", "written"), [(2, [ENDPOINT_SLICE, "standby", "leader"]), (3, [])])
-async def test_standby_routes_only_to_a_term_that_a_majority_confirms(
-    replica: Replica, monkeypatch: pytest.MonkeyPatch, current: int, written: list[object]
+class Staged:
+    """Answers a replica's reads of the quorum, and records its writes, in virtual time."""
+
+    def __init__(self, replica: Replica, monkeypatch: pytest.MonkeyPatch, current: str | None) -> None:
+        self.written: list[Action] = []
+        self.reads: list[str] = []
+        self.renewed_s = 0.0
+        self._current = current
+        virtual_time = VirtualTime(monkeypatch)
+        monkeypatch.setattr(time, "monotonic", lambda: virtual_time.now_s)
+        replica.watchers["default"].client = self
+        monkeypatch.setattr(Observer, "observe", self._observe)
+        monkeypatch.setattr(replica.writer.applier, "carry_out", self._write)
+
+    async def get(self, name: str) -> LeaseInfo:
+        self.reads.append(name)
+        if name != MOVED.name:
+            left_ms = 8_000 - round((time.monotonic() - self.renewed_s) * 1000)
+            return LeaseInfo(name, "held", holder("operator-1"), 7, 8_000, left_ms, 0)
+        if self._current is None:
+            raise QuorumUnavailable("no majority")
+        return LeaseInfo(name, "held", holder(self._current), 2, 3_000, 3_000, 0)
+
+    async def _observe(self, *_: object, **__: object) -> Observed:
+        return done(MOVED) if len(self.written) == len(ROUTED) else MOVED
+
+    async def _write(self, action: Action) -> None:
+        if is_routing(action):
+            self.written.append(action)
+
+
+ANSWERS = pytest.mark.parametrize(("current", "written"), [("billing-1", ROUTED), ("billing-2", []), (None, [])])
+
+
+@ANSWERS
+async def test_standby_routes_after_the_silence_and_only_to_a_holder_that_a_majority_confirms(
+    replica: Replica, monkeypatch: pytest.MonkeyPatch, current: str | None, written: list[object]
 ) -> None:
-    actions: list[Action] = []
-
-    async def get(_: str) -> SimpleNamespace:
-        return SimpleNamespace(holder="other", term=7, duration_ms=8_000, lock_delay_ms=0, remaining_ms=5_000)
-
-    async def verify(_: str, term: int) -> SimpleNamespace:
-        return SimpleNamespace(is_current=term == current)
-
-    async def observe(*_: object, **__: object) -> object:
-        return MOVED
-
-    async def carry_out(action: Action) -> None:
-        actions.append(action)
-
-    VirtualTime(monkeypatch)
-    replica.watchers["default"].client = SimpleNamespace(get=get, verify=verify)
-    monkeypatch.setattr(replica.stand_in._observer, "observe", observe)
-    monkeypatch.setattr(replica.writer.applier, "carry_out", carry_out)
+    staged = Staged(replica, monkeypatch, current)
+    staged.renewed_s = time.monotonic()
     replica.queue.add(KEY)
-    await asyncio.sleep(LONG_S)
-    assert kinds(actions) == written
+    await asyncio.sleep(SILENT_S - 0.01)
+    assert staged.written == []
+    await asyncio.sleep(0.02)
+    assert kinds(staged.written) == written
 
 
-async def test_silent_active_replica_starts_no_pass_until_it_has_renewed(
+@ANSWERS
+@pytest.mark.parametrize("has_returned", [False, True])
+async def test_active_replica_asks_a_majority_during_and_after_its_silence(
+    replica: Replica, monkeypatch: pytest.MonkeyPatch, current: str | None, written: list[object], has_returned: bool
+) -> None:
+    staged = Staged(replica, monkeypatch, current)
+    replica.leadership._lease = SimpleNamespace(remaining=lambda: 1.0)
+    replica.leadership._note_renewal()
+    await asyncio.sleep(SILENT_S + 0.01)
+    if has_returned:
+        replica.leadership._note_renewal()
+    replica.queue.add(KEY)
+    await asyncio.sleep(1)
+    assert kinds(staged.written) == written
+
+
+async def test_active_replica_that_renews_routes_without_a_read(
     replica: Replica, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    passes: list[object] = []
-    unrenewed_ms = SILENT_MS
-
-    async def reconcile(key: object, _: object) -> None:
-        passes.append(key)
-
-    VirtualTime(monkeypatch)
-    monkeypatch.setattr(replica.leases, "reconcile", reconcile)
-    grant = SimpleNamespace(unrenewed_ms=lambda: unrenewed_ms)
-    replica.leadership._lease = SimpleNamespace(remaining=lambda: 1.0, _grant=grant)
+    staged = Staged(replica, monkeypatch, None)
+    replica.leadership._lease = SimpleNamespace(remaining=lambda: 1.0)
+    replica.leadership._note_renewal()
     replica.queue.add(KEY)
-    await asyncio.sleep(LONG_S)
-    assert passes == []
-    unrenewed_ms = 0
-    await asyncio.sleep(LONG_S)
-    assert passes == [("shop", "billing")]
+    await asyncio.sleep(1)
+    assert (kinds(staged.written), staged.reads) == (ROUTED, [])

@@ -9,8 +9,8 @@
   declaration is lost during recovery into a new era, existing candidates keep waiting instead of receiving an error.
 - Before it competes, a replica corrects the duration that another release has declared. It leaves an
   administrator's declaration alone.
-- The active replica is *silent* if it has not renewed for ``SILENT_MS``. A standby then stands in for it, and routes
-  traffic to new leaders. The silent replica starts no pass until it has renewed, because its view may be out of date.
+- The active replica is *silent* if it has not renewed for ``SILENT_S``. A standby then stands in for it, and routes
+  traffic to new leaders. Either view may lag, so both then ask a majority before they change the routing.
 """
 
 import asyncio
@@ -40,17 +40,19 @@ The event loop that renews it also reads the lists of all objects, which takes s
 A thread would not help much, because decoding a list and collecting garbage stop all threads.
 """
 SOURCE: Final = "operator"
-SILENT_MS: Final = 2 * CHECK_PERIOD_MS
+SILENT_S: Final = 2 * CHECK_PERIOD_MS / 1000
 """A holder that obeys requests to step down renews with each check of its node, whatever the duration is (S17).
 
 This is less than the 2.5 s that the election after a dead host takes at least, with the default duration.
 """
+CATCH_UP_S: Final = 10.0
+"""How long after its silence the active replica distrusts its watch, which must first resume."""
 SILENCE_KEPT_S: Final = 0.15
 """How long one read of the operator's lease serves all the LeaderLeases that ask whether its holder is silent."""
 RETRY_S: Final = 0.5
 """The delay between attempts to acquire the operator's lease."""
 PERIOD_S: Final = 0.1
-"""How often a replica checks whether it may write status, while it is blind or silent, or is active and may not yet."""
+"""How often a replica checks whether it may write status, while it is blind, or is active and may not yet."""
 DECLARED_EVERY_S: Final = 1.0
 """How often a standby checks that its lease is declared."""
 RELEASE_TIMEOUT_S: Final = 2.0
@@ -80,9 +82,9 @@ class Leadership:
         self._is_announced = False
         self.news = News()
         self._reading = asyncio.Lock()
-        self._read_s = -math.inf
-        self._silent_term = self._logged_term = 0
-        """The term of the active replica if the last read found it silent, or else 0; and the last such term."""
+        self._read_s = self._returned_s = -math.inf
+        self._unrenewed_ms = self._logged_term = 0
+        self._renewed_s = math.inf
 
     @property
     def is_held(self) -> bool:
@@ -114,41 +116,36 @@ class Leadership:
     @property
     def is_standing_in(self) -> bool:
         """Whether this standby has just found the active replica silent."""
-        return bool(self._silent_term) and time.monotonic() < self._read_s + SILENT_MS / 1000
+        return self._unrenewed_ms >= SILENT_S * 1000 and time.monotonic() < self._read_s + SILENT_S
 
-    async def stand_in(self) -> bool:
-        """Ask a majority whether the active replica is silent, and return ``is_standing_in``.
-
-        Raises:
-            LeaderLeaseError: The quorum did not answer.
-        """
-        watcher = self.watchers.get(self.settings.lease_quorum)
-        if watcher is None or watcher.client is None:
-            return False
-        client = watcher.client
+    async def until_silent_s(self) -> float:
+        """Ask a majority about the active replica. Return 0 if it is silent, or else the seconds until it can be."""
         async with self._reading:
             if time.monotonic() >= self._read_s + SILENCE_KEPT_S:
-                info = await client.get(self.name)
-                self._silent_term = info.term if info is not None and unrenewed_ms(info) >= SILENT_MS else 0
-                self._read_s = time.monotonic()
-        if self._silent_term not in (0, self._logged_term):
-            self._logged_term = self._silent_term
-            logger.warning(
-                "%s: the active replica has not renewed for %g s, so this standby routes traffic to new leaders",
-                self.name,
-                SILENT_MS / 1000,
-                extra=about(self.name, term=self._silent_term),
-            )
-        return self.is_standing_in
+                watcher = self.watchers.get(self.settings.lease_quorum)
+                info = await watcher.read(self.name) if watcher is not None else None
+                self._unrenewed_ms, self._read_s = unrenewed_ms(info) if info is not None else 0, time.monotonic()
+                if info is not None and self.is_standing_in and info.term != self._logged_term:
+                    self._logged_term = info.term
+                    logger.warning(
+                        "%s: the active replica has not renewed for %g s, so this standby routes traffic to leaders",
+                        self.name,
+                        SILENT_S,
+                        extra=about(self.name, term=info.term),
+                    )
+        return 0.0 if self.is_standing_in else max(SILENCE_KEPT_S, SILENT_S - self._unrenewed_ms / 1000)
 
-    async def wait_while_silent(self) -> None:
-        """If this replica is active and silent, wait until it has renewed or lost its lease."""
-        while self._is_silent():  # noqa: ASYNC110  (the end of the lease depends on the clock, not on an event)
-            await asyncio.sleep(PERIOD_S)
+    @property
+    def may_have_stand_in(self) -> bool:
+        """Whether this active replica is silent or has lately been, so that a standby may know of newer holders."""
+        now_s = time.monotonic()
+        return now_s >= self._renewed_s + SILENT_S or now_s < self._returned_s + CATCH_UP_S
 
-    def _is_silent(self) -> bool:
-        # It counts from the sending of a renewal, so this replica stops before a standby begins.
-        return self._lease is not None and self.is_held and Grant.of(self._lease).unrenewed_ms() >= SILENT_MS
+    def _note_renewal(self) -> None:
+        now_s = time.monotonic()
+        if now_s >= self._renewed_s + SILENT_S:
+            self._returned_s = now_s
+        self._renewed_s = now_s
 
     def _is_blind(self) -> bool | None:
         """Return whether this replica is unable to reach a majority, or None if it has not tried to connect yet."""
@@ -240,7 +237,8 @@ class Leadership:
         if client is None:
             return
         lease = await client.acquire(self.name, self.settings.identity)
-        self._lease = lease
+        self._lease, self._renewed_s = lease, time.monotonic()
+        Grant.of(lease).follow_renewals(self._note_renewal)
         logger.info(
             "%s: this replica is active, term %d",
             self.name,

@@ -20,6 +20,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, Post
+from leaderlease.controller.apply import is_routing
 from leaderlease.controller.attempts import READ
 from leaderlease.controller.connections.leadership import Leadership
 from leaderlease.controller.connections.watcher import Watchers
@@ -114,6 +115,8 @@ class LeaseReconciler:
             due = writes.due(actions)
             if not due or rounds == ROUNDS_MAX:
                 break
+            if any(map(is_routing, due)) and await self._is_behind(seen):
+                return 0.0
             await writes.apply(action for action in due if is_traffic(action))  # such as the leader's Service
             if not await self._report(writes, [action for action in due if not is_traffic(action)]):
                 return None
@@ -130,6 +133,13 @@ class LeaseReconciler:
         seen = await self._observer.observe(key, entry, spec, error)
         failures = (*seen.failures, *self.writer.failures(queue_key))
         return replace(seen, failures=failures, seal=migration.verdict if migration is not None else None)
+
+    async def _is_behind(self, seen: Observed) -> bool:
+        """Return whether a standby may have routed traffic to a holder that this replica has not heard of."""
+        watcher = self.watchers.get(seen.spec.quorum)
+        if watcher is None or not (self.leadership.is_held and self.leadership.may_have_stand_in):
+            return False
+        return not await watcher.confirms(seen.name, seen.history)
 
     def _declare_error(self, key: QueueKey) -> str:
         if not self.leadership.is_held:

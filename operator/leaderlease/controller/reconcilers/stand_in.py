@@ -12,7 +12,7 @@ from leaderlease.controller.connections.leadership import Leadership
 from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.queue import QueueKey, Subject
+from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import LEADER_QUORUM
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.specs import is_gone, is_of_another
@@ -28,6 +28,7 @@ class StandIn:
     settings: Settings
     api: Api
     cache: Cache
+    queue: Queue[QueueKey]
     watchers: Watchers
     leadership: Leadership
 
@@ -48,13 +49,14 @@ class StandIn:
         return history.holder is not None and history.term > (entry.status.term or 0)
 
     async def reconcile(self, key: QueueKey, writes: Writes) -> float | None:
-        """Route to the new holder if the active replica is silent. Return None when done, or 0 to look again soon.
+        """Route to the new holder if the active replica is silent. Return None when done, or 0 to try again.
 
         Raises:
-            LeaderLeaseError: A quorum did not answer, or the active replica has returned.
+            NotLeading: The active replica has returned.
         """
-        if not await self.leadership.stand_in():
-            return 0.0
+        if wait_s := await self.leadership.until_silent_s():
+            self.queue.add_later(key, wait_s, is_routine=True)
+            return None
         lease = (key.namespace, key.name)
         entry = self.cache.lease(lease)
         if entry is None or entry.spec is None or (watcher := self.watchers.get(entry.spec.quorum)) is None:
@@ -65,7 +67,7 @@ class StandIn:
         if not writes.due(actions):
             return None
         # The watch may lag behind the replica that wrote last. A later write of the slice makes this one conflict.
-        if not await watcher.is_current(seen.name, seen.history.term):
+        if not await watcher.confirms(seen.name, seen.history):
             return 0.0
         await writes.apply(actions)
         return None
