@@ -156,3 +156,16 @@ def test_relisting_namespace_removes_missing_objects_only_in_that_namespace(seen
     seen.put(LEADER_LEASE, "orders", namespace="mail")
     seen.cache.replace(LEADER_LEASE, [], 1_000, "shop")
     assert seen.cache.keys(LEADER_LEASE) == [("mail", "orders")]
+
+
+def test_list_does_not_parse_an_unchanged_pod_again(seen: Seen, monkeypatch: pytest.MonkeyPatch) -> None:
+    def listed(name: str, version: int) -> Json:
+        return {"metadata": {"namespace": "shop", "name": name, "uid": name, "resourceVersion": str(version)}}
+
+    seen.cache.replace(POD, [listed("same", 10), listed("changed", 11), listed("newer", 13)], 13)
+    parsed: list[str] = []
+    parse = cache.pod_of
+    monkeypatch.setattr(cache, "pod_of", lambda body: parsed.append(body["metadata"]["name"]) or parse(body))
+    seen.cache.replace(POD, [listed("same", 10), listed("changed", 14), listed("newer", 12)], 14)
+    assert parsed == ["changed"]
+    assert {pod.name: pod.version for pod in seen.cache.pods("shop")} == {"same": "10", "changed": "14", "newer": "13"}
