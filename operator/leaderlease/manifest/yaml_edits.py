@@ -18,7 +18,7 @@ WRITTEN_CHARS_MAX: Final = 128 << 20
 """Maximum size of the new text in one document. Copies of aliases can be far larger than the input."""
 INDENT: Final = 2
 
-_LINES: Final = re.compile(r"(?:[!-~][ -~]*\n)+\Z")
+_LINES: Final = re.compile(r"(?! )(?: *+[!-~][ -~]*\n)+\Z")
 """Multi-line text that is best written as a literal block."""
 _NEXT_TEXT: Final = re.compile(r"\n*+( *+)(?:\S|\Z)")
 

@@ -29,7 +29,7 @@ def test_slow_starting_leader_hands_over_to_ready_pod(work: Work) -> None:
 
 
 def test_sidecar_answers_before_the_application_starts_under_its_lowest_limits(work: Work) -> None:
-    """The startup probe is a process in the sidecar's container, so it shares these limits."""
+    """The postStart hook is a process in the sidecar's container, so it shares these limits."""
     work.declare("20s")
     limits = {"resources-limits-cpu": "50m", "resources-limits-memory": "48Mi"}
     template = work.template(annotations=limits)
@@ -38,6 +38,23 @@ def test_sidecar_answers_before_the_application_starts_under_its_lowest_limits(w
     work.start(template, replicas=1)
     [pod] = work.pods()
     assert [one["restartCount"] for one in pod["status"]["initContainerStatuses"]] == [0, 0]
+
+
+def test_application_does_not_start_while_its_sidecar_exits_at_the_start(work: Work) -> None:
+    work.declare()
+    plain = yaml.safe_dump(work.pod("broken", work.template()))
+    injected = yaml.safe_load(kube.kubectl("create", "--dry-run=server", "-o=yaml", "-f", "-", stdin=plain))
+    injected["spec"]["initContainers"][0]["args"].append("--no-such-flag")
+    metadata = {key: injected["metadata"][key] for key in ("labels", "annotations")}
+    kube.apply(work.pod("broken", {"metadata": metadata, "spec": injected["spec"]}))
+
+    def has_restarted() -> bool:
+        return any(one["restartCount"] >= 2 for one in work.pods()[0]["status"].get("initContainerStatuses") or ())
+
+    kube.until("the sidecar has failed twice", has_restarted, poll_s=1)
+    [application] = work.pods()[0]["status"]["containerStatuses"]
+    assert (application["state"].keys(), application["lastState"]) == ({"waiting"}, {})
+    names(kube.until("it has a log", lambda: work.kubectl("logs", "broken", "-c", "leaderlease")), "--no-such-flag")
 
 
 @pytest.mark.parametrize("cause", ["init container", "preStop"])

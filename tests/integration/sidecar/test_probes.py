@@ -1,4 +1,4 @@
-"""The probes of an injected container, against real sidecars and Lease endpoints."""
+"""The start hook and the probe of an injected container, against real sidecars and Lease endpoints."""
 
 import socket
 import subprocess
@@ -21,61 +21,69 @@ from support.releases import RELEASES, unpack
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
 
-POD_PORT = ("--listen-pod", ":0")
-
 # --- startup -----------------------------------------------------------------------------------------------------
 
 
-def startup_probe(pod_port: int, **annotations: str) -> subprocess.Popen[str]:
-    """Start the probe of a pod with this ``pod-port``, as the kubelet does."""
+def start_hook(pod_port: int, **annotations: str) -> subprocess.Popen[str]:
+    """Start the ``postStart`` hook of a pod with this ``pod-port``, as the kubelet does."""
     pod = inject(pods.make(pod_port=str(pod_port), **annotations), pods.INJECTION)
-    command = pods.sidecar(pod)["startupProbe"]["exec"]["command"]
+    command = pods.sidecar(pod)["lifecycle"]["postStart"]["exec"]["command"]
     return subprocess.Popen(command, env={"PATH": str(Path(sys.executable).parent)}, stderr=subprocess.PIPE, text=True)
 
 
-def outcome(probe: subprocess.Popen[str]) -> tuple[int, int]:
-    """Return the exit code of a probe, and the number of lines that the kubelet would put into an Event."""
-    _, errors = probe.communicate(timeout=PATIENCE_S)
-    return probe.returncode, len(errors.splitlines())
+def outcome(hook: subprocess.Popen[str]) -> tuple[int, int]:
+    """Return the exit code of a hook, and the number of lines that it has printed."""
+    _, errors = hook.communicate(timeout=PATIENCE_S)
+    return hook.returncode, len(errors.splitlines())
 
 
-def test_startup_probe_passes_without_a_quorum_when_the_sidecar_answers(sidecars: Sidecars) -> None:
-    nowhere = f"127.0.0.1:{free_ports(1)[0]}"
-    sidecar = sidecars.start("pod-a", "starting", *POD_PORT, "--endpoints", nowhere)
-    assert outcome(startup_probe(sidecar.pod_port)) == (0, 0)
-    sidecar.kill()
-    assert outcome(startup_probe(sidecar.pod_port)) == (1, 1)
+def test_start_hook_waits_for_the_sidecar_but_not_for_a_quorum(sidecars: Sidecars) -> None:
+    pod_port, nowhere = free_ports(2)
+    hook = start_hook(pod_port)
+    sidecars.start("pod-a", "starting", "--listen-pod", f":{pod_port}", "--endpoints", f"127.0.0.1:{nowhere}")
+    assert outcome(hook) == (0, 0)
 
 
-def test_startup_probe_needs_more_than_an_open_port() -> None:
+def test_start_hook_needs_more_than_an_open_port() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        probe = startup_probe(server.getsockname()[1])
+        hook = start_hook(server.getsockname()[1])
         server.settimeout(PATIENCE_S)
-        with server.accept()[0] as connection:
-            connection.recv(1_024)
-            connection.sendall(b"HTTP/1.1 404 Not Found\r\n\r\n")
-        assert outcome(probe) == (1, 1)
+        for answer in (b"", b"HTTP/1.1 404 Not Found\r\n\r\n", b"HTTP/1.1 200 OK\r\n\r\n"):
+            with server.accept()[0] as connection:
+                connection.recv(1_024)
+                connection.sendall(answer)
+        assert outcome(hook) == (0, 0)
+
+
+@pytest.mark.parametrize("is_open", [False, True], ids=["closed port", "no answer"])
+def test_start_hook_fails_at_its_limit(monkeypatch: pytest.MonkeyPatch, is_open: bool) -> None:
+    monkeypatch.setattr("leaderlease.controller.injection.inject.STARTUP_S", 0.2)
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        if is_open:
+            server.listen()
+        assert outcome(start_hook(server.getsockname()[1])) == (1, 1)
 
 
 @pytest.mark.slow
-def test_startup_probe_passes_when_the_lease_endpoint_answers(nodes: LocalQuorum, tmp_path: Path) -> None:
+def test_start_hook_ends_when_the_lease_endpoint_answers(nodes: LocalQuorum, tmp_path: Path) -> None:
     endpoint = LeaseEndpoint(tmp_path, "pod-a", "test/served", "test/lock", ("--endpoints", nodes.endpoints[0]))
     try:
         annotations = {"lease_endpoint": "test/lock", "pass_through": "false"}
-        assert outcome(startup_probe(endpoint.start().pod_port, **annotations)) == (0, 0)
+        assert outcome(start_hook(endpoint.start().pod_port, **annotations)) == (0, 0)
     finally:
         endpoint.kill()
 
 
 @pytest.mark.slow
-def test_startup_probe_passes_with_the_sidecar_of_the_previous_release(tmp_path: Path) -> None:
+def test_start_hook_ends_with_the_sidecar_of_the_previous_release(tmp_path: Path) -> None:
     code = unpack(RELEASES[-1])
     port, pod_port, nowhere = free_ports(3)
     addresses = ("--listen", f"127.0.0.1:{port}", "--listen-pod", f":{pod_port}", "--endpoints", f"127.0.0.1:{nowhere}")
     sidecar = Program("sidecar", tmp_path / "sidecar.log")
     sidecar.launch([*code.command, "sidecar", "--lease", "test/old", *addresses], code.environment())
     try:
-        until("the probe passes", lambda: outcome(startup_probe(pod_port)) == (0, 0))
+        assert outcome(start_hook(pod_port)) == (0, 0)
     finally:
         sidecar.kill()
 

@@ -82,6 +82,11 @@ def test_mistake_of_the_only_candidate_is_the_reason_of_the_lease(candidate: Pod
     assert found.advice
 
 
+@pytest.mark.parametrize(("state", "verb"), [("PostStartHookError", "logs"), ("ImagePullBackOff", "describe")])
+def test_advice_leads_to_the_log_of_a_sidecar_that_exits_at_its_start(state: str, verb: str) -> None:
+    assert verb in explained(pod(not_running=state)).command.split()
+
+
 @pytest.mark.parametrize(
     "stranger",
     [

@@ -161,3 +161,10 @@ def test_document_is_reformatted_if_it_cannot_be_edited_in_place() -> None:
     before, after = {"a": None, "b": 1}, {"a": {"c": "d"}, "b": 1}
     written, is_kept = rewrite("? a\nb: 1\n", before, after)
     assert (load(written, "the output"), is_kept) == (after, False)
+
+
+@pytest.mark.parametrize(("script", "is_literal"), [("if a:\n    b\nc\n", True), ("  a\nb\n", False)])
+def test_script_is_written_as_a_literal_block_unless_its_first_line_is_indented(script: str, is_literal: bool) -> None:
+    after = {"a": 1, "command": ["python3", script]}
+    written = rewritten("a: 1\n", {"a": 1}, after)
+    assert (load(written, "the output"), "- |\n" in written) == (after, is_literal)

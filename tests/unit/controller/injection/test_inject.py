@@ -128,7 +128,7 @@ def test_json_log_format_adds_only_a_variable_to_the_sidecar(pod: Pod, default: 
 def test_prestop_hook_tells_the_sidecar_that_the_kubelet_stops_it(drain: str) -> None:
     pod = inject(make(drain=drain), INJECTION)
     [state] = flags(pod)["--state-dir"]
-    assert sidecar(pod)["lifecycle"] == {"preStop": {"exec": {"command": ["touch", f"{state}/terminating"]}}}
+    assert sidecar(pod)["lifecycle"]["preStop"] == {"exec": {"command": ["touch", f"{state}/terminating"]}}
 
 
 @pytest.mark.parametrize(("fields", "is_reported"), [({}, True), ({"restartPolicy": "Always"}, False)])
@@ -201,6 +201,14 @@ def test_host_network_pod_is_injected_when_it_opts_in() -> None:
     """In a pod with ``hostNetwork``, the sidecar listens on the host's ports."""
     pod = make("billing", {"hostNetwork": True}, host_network="true")
     assert sidecar(inject(pod, INJECTION))["name"] == "leaderlease"
+
+
+def test_only_a_pod_on_the_host_network_also_waits_for_a_startup_probe() -> None:
+    """There, the hook can end before the sidecar has found that another pod has its ports."""
+    ours = sidecar(inject(make("billing", {"hostNetwork": True}, host_network="true"), INJECTION))
+    assert ours["startupProbe"]["exec"] == ours["lifecycle"]["postStart"]["exec"]
+    assert ours["startupProbe"]["initialDelaySeconds"] == 1
+    assert "startupProbe" not in sidecar(inject(make(), INJECTION))
 
 
 def test_json_patch_transforms_original_pod_into_injected_pod() -> None:

@@ -43,7 +43,6 @@ def test_pod_without_istio_gets_no_exclusion_annotation() -> None:
 
 
 @pytest.mark.parametrize("annotations", [{}, {"image": "mine:1"}, {"lease_endpoint": "a/b", "pass_through": "false"}])
-def test_startup_probe_does_not_need_a_proxy_that_starts_after_it(annotations: dict[str, str]) -> None:
-    """A mesh sends every other kind of probe to its proxy, and no ordinary container starts before this one passes."""
-    probe = sidecar(inject(make(**annotations), INJECTION))["startupProbe"]
-    assert probe.keys() & {"exec", "httpGet", "tcpSocket", "grpc"} == {"exec"}
+def test_start_hook_does_not_need_a_proxy_that_starts_after_it(annotations: dict[str, str]) -> None:
+    """A mesh sends the kubelet's requests to its proxy, and no ordinary container starts before this hook ends."""
+    assert sidecar(inject(make(**annotations), INJECTION))["lifecycle"]["postStart"].keys() == {"exec"}
