@@ -9,24 +9,12 @@ import pytest
 from e2e.harness import kube
 from e2e.harness.singletons import CONTAINERS, POLL_S, REPLICAS, Singletons, at_a_node, variables
 from leaderlease.controller.leases.handover import HUNG_S, START_TOGETHER_MAX_S
+from support.singletons import FIPS
 
 pytestmark = pytest.mark.slow
 
 WARM_UP_S = START_TOGETHER_MAX_S + 3 * HUNG_S
 """Longer than the operator waits for any other unready holder, and than the liveness probe allows."""
-FIPS = """
-config_diagnostics = 1
-openssl_conf = init
-[init]
-providers = providers
-alg_section = algorithms
-[providers]
-fips = fips
-[fips]
-activate = 1
-[algorithms]
-default_properties = fips=yes
-"""
 MIN_READY_S = 25
 """Above the time in which a program gets the lease, and its readiness probe fails three times."""
 STALLED_S = 3 * MIN_READY_S
