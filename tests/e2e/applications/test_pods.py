@@ -1,5 +1,7 @@
 """Unusual pods: slow to start or to end, short of CPU, relabeled, copied for debugging, or on the sidecar's port."""
 
+from pathlib import Path
+
 import pytest
 import yaml
 
@@ -40,7 +42,8 @@ def test_sidecar_answers_before_the_application_starts_under_its_lowest_limits(w
     assert [one["restartCount"] for one in pod["status"]["initContainerStatuses"]] == [0, 0]
 
 
-def test_application_does_not_start_while_its_sidecar_exits_at_the_start(work: Work) -> None:
+def test_application_does_not_start_while_its_sidecar_exits_at_the_start(space: str, tmp_path: Path) -> None:
+    work = Work(space, tmp_path)  # the fixture would expect a leader
     work.declare()
     plain = yaml.safe_dump(work.pod("broken", work.template()))
     injected = yaml.safe_load(kube.kubectl("create", "--dry-run=server", "-o=yaml", "-f", "-", stdin=plain))

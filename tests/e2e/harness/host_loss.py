@@ -42,7 +42,8 @@ class ServedLease:
         work.declare("3s", leaderService=SERVICE)
         selector = {"app": "app", "leaderlease.dev/role": "leader"}
         kube.apply(work.body("v1", "Service", BY_ROLE, spec={"selector": selector, "ports": SERVICE["ports"]}))
-        template = work.template()
+        # On a busy machine, a slow readiness probe would move the lease away from that host.
+        template = work.template(annotations={"keep-while-unready": "true"})
         kube.apply(work.pod("old", {**template, "spec": {**template["spec"], "nodeName": self.host}}))
         self.job = work.next_job()
         with members.cordoned([self.host]):
