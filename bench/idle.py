@@ -63,7 +63,7 @@ def control_plane(home: Path) -> Iterator[ApiServer]:
 
 
 @contextlib.contextmanager
-def installation(api: ApiServer, name: str, checkout: Path) -> Iterator[Installation]:
+def installation(api: ApiServer, name: str, checkout: Path, *flags: str) -> Iterator[Installation]:
     """Run the nodes of this checkout, and two replicas of the operator in ``checkout``."""
     home = api.home / name
     home.mkdir()
@@ -71,7 +71,7 @@ def installation(api: ApiServer, name: str, checkout: Path) -> Iterator[Installa
     tls = tls_options(home)
     with contextlib.ExitStack() as stack:
         quorum = stack.enter_context(LocalQuorum(home, options=tls))
-        options = [f"--quorum={name}={','.join(quorum.endpoints)}", f"--lease-quorum={name}"]
+        options = [f"--quorum={name}={','.join(quorum.endpoints)}", f"--lease-quorum={name}", *flags]
         options += [f"--namespace={name}", f"--watch-namespace={name}", f"--tls-ca={home / CA_FILE}"]
         replicas = []
         for number in range(2):
