@@ -6,7 +6,7 @@ on:
   workflow_dispatch:
     inputs:
       parts:
-        description: The parts to run (docs/testing.md). Without any, those of tonight run.
+        description: The parts to run (docs/internals/testing.md). Without any, those of tonight run.
         type: string
 
 permissions: {}

@@ -1,4 +1,4 @@
-"""Measures the conditions during a chaos run to check the availability guarantee (docs/protocol.md)."""
+"""Measures the conditions during a chaos run to check the availability guarantee (docs/internals/protocol.md)."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager

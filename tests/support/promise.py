@@ -1,4 +1,4 @@
-"""A pure checker for the availability guarantee that a healthy holder keeps its lease (docs/protocol.md).
+"""A pure checker for the availability guarantee that a healthy holder keeps its lease (docs/internals/protocol.md).
 
 A test records when each lease was held and which disruptions occurred. All times are in milliseconds on one clock::
 

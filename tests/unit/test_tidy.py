@@ -15,7 +15,7 @@ def test_source_root_is_not_a_package() -> None:
 
 def test_source_cites_only_rules_that_the_protocol_has() -> None:
     label = re.compile(r"(?<=[( ])[FHKLPRS]\d\d?(?=[),])|\b[Rr]ule \d")
-    known = set(re.findall(r"\w+", (DOCS / "protocol.md").read_text()))
+    known = set(re.findall(r"\w+", (DOCS / "internals" / "protocol.md").read_text()))
     cited = {(path.name, one) for path in SOURCE.rglob("*.py") for one in label.findall(path.read_text())}
     assert cited
     assert {(name, one) for name, one in cited if one not in known} == set()
@@ -23,7 +23,7 @@ def test_source_cites_only_rules_that_the_protocol_has() -> None:
 
 def test_ten_files_of_the_design_open_without_a_rule_number() -> None:
     """A newcomer reads these files first, and does not know the rules yet."""
-    files = re.findall(r"(?m)^\| \d+ \| `(\S+\.py)` \|", (DOCS / "design.md").read_text())
+    files = re.findall(r"(?m)^\| \d+ \| `(\S+\.py)` \|", (DOCS / "internals" / "design.md").read_text())
     assert len(files) == 10
     for file in files:
         opening = ast.get_docstring(ast.parse((SOURCE / file).read_text()))
@@ -32,7 +32,10 @@ def test_ten_files_of_the_design_open_without_a_rule_number() -> None:
 
 
 def test_files_that_the_manual_names_for_developers_exist() -> None:
-    text = "".join(page.read_text() for page in (DOCS / "design.md", DOCS / "protocol.md", ROOT / "CONTRIBUTING.md"))
+    text = "".join(
+        page.read_text()
+        for page in (DOCS / "internals" / "design.md", DOCS / "internals" / "protocol.md", ROOT / "CONTRIBUTING.md")
+    )
     named = set(re.findall(r"`(\w+/[\w/]+\.py)`", text)) - {"operator/__init__.py"}
     assert named
     assert {path for path in named if not (SOURCE / path).exists() and not (ROOT / path).exists()} == set()

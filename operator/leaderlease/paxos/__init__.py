@@ -1,4 +1,4 @@
-"""The pure protocol logic, without I/O, clocks or randomness. The specification is ``docs/protocol.md``.
+"""The pure protocol logic, without I/O, clocks or randomness. The specification is ``docs/internals/protocol.md``.
 
 Read in this order:
 

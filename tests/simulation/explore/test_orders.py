@@ -59,7 +59,7 @@ def test_lost_connection_and_slow_link_cause_only_the_late_ballot_that_the_proto
     """The lease then expires. No node may release that ballot: the same nonce may have acquired the lease again."""
     found = explore(faults=1, delays=1, kinds=CONNECTION, states_max=200_000, continues_after=(LateBallot,))
     assert found.problem == "", found.events
-    assert found.known, "the limit is gone: remove it from docs/protocol.md"
+    assert found.known, "the limit is gone: remove it from docs/internals/protocol.md"
 
 
 @pytest.mark.parametrize(

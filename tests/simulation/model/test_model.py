@@ -1,6 +1,6 @@
 """TLC finds no violation with all rules enabled, but does when any required rule is disabled.
 
-``docs/testing.md`` describes what the model covers.
+``docs/internals/testing.md`` describes what the model covers.
 """
 
 import os

@@ -19,7 +19,7 @@ class Mutant(NamedTuple):
 
     Attributes:
         name: A description of the bug that the mutant introduces.
-        rule: The numbers of the affected rules and holes in ``docs/protocol.md``, if it has any.
+        rule: The numbers of the affected rules and holes in ``docs/internals/protocol.md``, if it has any.
         place: The qualified name of the mutated function, class or constant, in any file of the package.
         old: The code to replace, which must occur exactly once in ``place``. Line breaks, indentation and comments are
             ignored.

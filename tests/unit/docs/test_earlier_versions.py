@@ -18,7 +18,7 @@ def earlier_versions(text: str, current: str = __version__) -> list[str]:
 def test_no_other_page_names_an_earlier_version() -> None:
     texts = {page: page.read_text() for page in (ROOT / "README.md", *DOCS.rglob("*.md"))}
     del texts[DOCS / "upgrade.md"]
-    texts[DOCS / "protocol.md"] = LEVELS.sub("", texts[DOCS / "protocol.md"])
+    texts[DOCS / "internals" / "protocol.md"] = LEVELS.sub("", texts[DOCS / "internals" / "protocol.md"])
     # The comparison states which version it measured, and stays valid until it is measured again.
     texts[DOCS / "performance.md"] = re.sub(r"(?m)^Medians of .*", "", texts[DOCS / "performance.md"])
     assert {page.name: found for page, text in texts.items() if (found := earlier_versions(text))} == {}

@@ -26,7 +26,9 @@ def _places(*folders: str) -> set[str]:
 
 
 def test_protocol_gives_the_proof_of_every_place_that_releases_a_lease_or_sets_a_timer() -> None:
-    section = (ROOT / "docs" / "protocol.md").read_text().split("### What ends a timer\n")[1].split("\n### ")[0]
+    section = (
+        (ROOT / "docs" / "internals" / "protocol.md").read_text().split("### What ends a timer\n")[1].split("\n### ")[0]
+    )
     cells = [row.split("|")[1] for row in section.splitlines() if row.startswith("| `")]
     assert {name for cell in cells for name in re.findall(r"`([\w.]+)`", cell)} == _places("node", "paxos")
 
