@@ -11,4 +11,4 @@ def require(condition: object, lack: str) -> None:
         lack: What is missing otherwise, such as "not root" or "no iptables".
     """
     if not condition:
-        pytest.fail(f"this machine cannot run the test: {lack} (docs/internals/testing.md lists what each level needs)", False)
+        pytest.fail(f"this machine cannot run the test: {lack} (see docs/internals/testing.md)", False)

@@ -53,7 +53,7 @@ FOUND = {
     566033095347: "as seed 338, and a revocation then found the tombstone and left it incomplete",
     299: "new members that had not copied yet answered each other's read of the register of permanent locks "
     "(node/engine/grants/test_locks.py::test_new_members_do_not_grant_locks_before_copying_state_from_old_members)",
-    278: "a value that was never chosen was copied to a majority, beside a higher ballot: a limit in docs/internals/protocol.md "
+    278: "a value that was never chosen was copied to a majority, beside a higher ballot: a limit in the protocol "
     "(rules/test_k.py::test_k5_only_one_candidate_wins_when_an_epoch_change_interrupts_an_election)",
     340352091428: "false alarm: a revocation was sent before its term was granted, and arrived after it",
     340352091758: "false alarm: a holder tried the endpoints of removed members, and the checker allowed no time",

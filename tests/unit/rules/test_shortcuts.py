@@ -1,4 +1,4 @@
-"""Tests each shortcut of docs/internals/protocol.md with a change of members, a compaction, a restart or a new era at each step.
+"""Tests each shortcut of the protocol with a change of members, a compaction, a restart or a new era at each step.
 
 A message between nodes takes 1 ms, and so each millisecond is a step. Bob always waits at node 3.
 """

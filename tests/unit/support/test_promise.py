@@ -1,4 +1,4 @@
-"""The availability checker reports exactly those lease losses that violate the guarantee in docs/internals/protocol.md."""
+"""The availability checker reports exactly those lease losses that violate the protocol's guarantee."""
 
 import pytest
 
