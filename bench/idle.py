@@ -23,7 +23,7 @@ import yaml
 from checkouts import HERE, add_checkouts, environments, millicores, spread
 
 import leaderlease
-from leaderlease.load.sessions import CA_FILE, tls_options
+from leaderlease.cli.bench.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.operators import Replica

@@ -27,13 +27,13 @@ from timeit import timeit
 
 import leaderlease
 from leaderlease import blocking
+from leaderlease.cli.bench.scenarios import cpu_seconds
+from leaderlease.cli.bench.sessions import CA_FILE, tls_options
+from leaderlease.client.jobs.schedules import parse_schedule
 from leaderlease.client.queries import raise_record
-from leaderlease.client.schedules import parse_schedule
-from leaderlease.load.scenarios import cpu_seconds
-from leaderlease.load.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
-from leaderlease.node.engine.requests.periods import JOBS_MAX
-from leaderlease.wire.session.periods import SUCCEEDED
+from leaderlease.node.engine.requests.job_records import JOBS_MAX
+from leaderlease.wire.session.job_records import SUCCEEDED
 
 JOBS = "bench/jobs"
 DURATION = "3s"

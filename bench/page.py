@@ -1,7 +1,7 @@
 """What the web page costs with few and with many leases or jobs: ``make bench-page``.
 
 Each checkout has three nodes with TLS and a ``leaderlease ui`` of its own, and all are measured in the same seconds. A
-tab polls as the page's script does. ``tests/integration/ui/test_browser_scale.py`` times the browser.
+tab polls as the page's script does. ``tests/integration/cli/ui/test_browser_scale.py`` times the browser.
 """
 
 import argparse
@@ -19,7 +19,7 @@ from checkouts import add_checkouts, cpu_s, environments, millicores
 from once_per import add_jobs
 
 import leaderlease
-from leaderlease.load.sessions import CA_FILE, tls_options
+from leaderlease.cli.bench.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from support.ui import Tab, Ui
 

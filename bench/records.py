@@ -10,12 +10,12 @@ import time
 import urllib.request
 from pathlib import Path
 
+from leaderlease.cli.bench.scenarios import cpu_seconds, rss_mib
 from leaderlease.client.queries import raise_record
 from leaderlease.client.sdk import TIMEOUT_S, Client
-from leaderlease.load.scenarios import cpu_seconds, rss_mib
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.node.engine.requests.periods import JOBS_MAX
-from leaderlease.wire.session.periods import SUCCEEDED
+from leaderlease.node.engine.requests.job_records import JOBS_MAX
+from leaderlease.wire.session.job_records import SUCCEEDED
 
 SCRAPES = 21
 

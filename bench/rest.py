@@ -17,7 +17,7 @@ from pathlib import Path
 
 from checkouts import add_checkouts, environments, millicores, spread
 
-from leaderlease.load.sessions import CA_FILE, tls_options
+from leaderlease.cli.bench.sessions import CA_FILE, tls_options
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 

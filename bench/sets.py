@@ -32,10 +32,10 @@ import yaml
 
 import leaderlease
 from leaderlease import blocking
+from leaderlease.cli.bench.raw_load import summary
+from leaderlease.cli.bench.scenarios import cpu_seconds
 from leaderlease.client.core.balance import view_of
 from leaderlease.conventions.sets import SEATS_MAX, SHARDS_MAX
-from leaderlease.load.raw_load import summary
-from leaderlease.load.scenarios import cpu_seconds
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 

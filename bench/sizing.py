@@ -17,15 +17,15 @@ from typing import Any
 
 import uvloop
 
+from leaderlease.base.net import tls
+from leaderlease.base.open_files import raise_limit
+from leaderlease.cli.bench.raw_load import RawSession, holder_named
+from leaderlease.cli.bench.scenarios import Load
+from leaderlease.cli.bench.session_load import SPARE_FILES, Keeper, keep, open_all
+from leaderlease.cli.bench.sessions import CA_FILE, measure_nodes, tls_options
 from leaderlease.client.core.calls import CHECK_PERIOD_MS
 from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
-from leaderlease.load.raw_load import RawSession, holder_named
-from leaderlease.load.scenarios import Load
-from leaderlease.load.session_load import SPARE_FILES, Keeper, keep, open_all
-from leaderlease.load.sessions import CA_FILE, measure_nodes, tls_options
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.net import tls
-from leaderlease.open_files import raise_limit
 from leaderlease.wire.session import GetRequest, KeepAlive, ResumeRequest, WatchRequest
 
 CANDIDATES = 3

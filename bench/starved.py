@@ -20,7 +20,7 @@ from idle import Installation, control_plane, create_leases, installation, settl
 
 import leaderlease
 from cluster import cgroups
-from leaderlease.load.sessions import CA_FILE
+from leaderlease.cli.bench.sessions import CA_FILE
 from support.apiserver import ApiServer
 from support.operators import Replica
 

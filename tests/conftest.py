@@ -63,11 +63,11 @@ def caplog(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) ->
 
     The SDK does not wait while that thread is behind. So first deliver what earlier tests have left in its queue.
     """
-    from leaderlease.background.relay import _backlog
+    from leaderlease.base.background.log_relay import _backlog
 
     _backlog.worker.submit(lambda: None)  # starts the thread, if an earlier test has prevented that
     assert _backlog.worker.join(60.0)
-    monkeypatch.setattr("leaderlease.background.worker.allowance_s", lambda *_: 60.0)
+    monkeypatch.setattr("leaderlease.base.background.worker.allowance_s", lambda *_: 60.0)
     return caplog
 
 

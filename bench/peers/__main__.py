@@ -11,7 +11,7 @@ from typing import Final
 import click
 import msgspec
 
-from leaderlease.cli.bench import RUNS_MAX, machine
+from leaderlease.cli.bench.command import RUNS_MAX, machine
 from leaderlease.local.quorum import die_with_parent
 from peers import chart, report
 from peers.profiles import PROBE, PROFILES

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from leaderlease.load.scenarios import fsync_ms
+from leaderlease.cli.bench.scenarios import fsync_ms
 from peers.systems import BUILT
 from peers.work import SCENARIOS, Figures
 

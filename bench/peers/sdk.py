@@ -20,9 +20,9 @@ import uvloop
 
 import leaderlease
 from leaderlease import Client
+from leaderlease.cli.bench import sdk_load
 from leaderlease.client.lease import Lease
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.load import sdk_load
 
 LONG_S: Final = 60.0
 SHORT_S: Final = 3.0

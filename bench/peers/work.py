@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from leaderlease.load import scenarios
-from leaderlease.load.raw_load import quantile
-from leaderlease.load.scenarios import Argument, Bench, Load, Sizes, fresh
+from leaderlease.cli.bench import scenarios
+from leaderlease.cli.bench.raw_load import quantile
+from leaderlease.cli.bench.scenarios import Argument, Bench, Load, Sizes, fresh
 from peers.systems import SYSTEMS, Kubernetes, LeaderLease, Redis, System, ZooKeeper
 
 QUEUE_MS: Final = 150

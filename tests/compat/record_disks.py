@@ -22,7 +22,7 @@ from compat.mixed import mixed_quorum, stop_cleanly
 from compat.sdk import KEYS, fields
 from compat.shell import Shell
 from leaderlease import blocking
-from leaderlease.wire.session.periods import STARTS_MAX
+from leaderlease.wire.session.job_records import STARTS_MAX
 from leaderlease.wire.spec import Spec
 from support.endpoints import declare
 from support.processes import Node, Quorum

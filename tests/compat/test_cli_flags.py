@@ -11,8 +11,8 @@ import pytest
 from compat import flags
 from compat.promises import PROMISES
 from leaderlease.cli import main, root
-from leaderlease.plugin import commands as plugin
-from leaderlease.plugin.settings import Settings
+from leaderlease.cli.plugin import commands as plugin
+from leaderlease.cli.plugin.settings import Settings
 
 PROGRAMS = {"cli": ("leaderlease", root), "plugin": ("kubectl leaderlease", plugin.root)}
 """The name and the root command of the program that each area records."""

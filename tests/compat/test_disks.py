@@ -13,7 +13,7 @@ from compat.promises import PROMISES
 from compat.sdk import fields
 from compat.shell import Shell
 from leaderlease import LeaseRefused, blocking
-from leaderlease.wire.session.periods import STARTS_MAX
+from leaderlease.wire.session.job_records import STARTS_MAX
 from support.processes import Quorum
 from support.releases import RELEASES, V0_1_1, V0_13_0, Release
 from support.waiting import PATIENCE_S

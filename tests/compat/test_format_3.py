@@ -15,7 +15,7 @@ from compat.mixed import LATEST, mixed_quorum, restart_as
 from compat.shell import Shell
 from leaderlease import blocking
 from leaderlease.errors import WrongDirectory
-from leaderlease.storage.inspect import inspect
+from leaderlease.node.storage.inspect import inspect
 from support.disks import Owner
 from support.releases import CURRENT, V0_1_0, V0_1_1, Release, extract, unpack
 from support.waiting import PATIENCE_S

@@ -6,7 +6,7 @@ import pytest
 
 from compat.mixed import LATEST, mixed_quorum, stop_cleanly
 from leaderlease.client.blocking.client import connect
-from leaderlease.storage.inspect import inspect
+from leaderlease.node.storage.inspect import inspect
 from support.releases import CURRENT, unpack
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from compat.mixed import LATEST, mixed_quorum
 from compat.promises import PROMISES, changed
 from leaderlease import blocking
-from leaderlease.parsing.names import stored_name
+from leaderlease.base.parsing.names import stored_name
 from support.durations import LONG_LEASE
 from support.releases import unpack
 from support.waiting import PATIENCE_S

@@ -12,7 +12,7 @@ from compat.shell import Shell, until_printed
 from integration.node.test_auth import Secured
 from leaderlease import ConnectionFailed, __version__, blocking
 from leaderlease.client.transport.standing import ask_standing
-from leaderlease.storage.inspect import inspect
+from leaderlease.node.storage.inspect import inspect
 from leaderlease.wire.session.handshake import RELEASE_MIN
 from support.processes import Node, Quorum, wait_connected
 from support.refusals import names, raises, refused

@@ -10,8 +10,8 @@ import pytest
 import leaderlease
 from compat.mixed import LATEST, mixed_quorum, stop_cleanly
 from leaderlease import blocking
+from leaderlease.cli.bench.members import write_released
 from leaderlease.controller.connections.lease_histories import LeaseHistories
-from leaderlease.load.members import write_released
 from leaderlease.paxos.unloaded import VACANT_KEPT
 from support.processes import Quorum
 from support.releases import CURRENT, unpack

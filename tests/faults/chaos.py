@@ -17,8 +17,8 @@ from typing import Any
 
 import leaderlease
 from faults.faults import KINDS, LEASES, Field, Kind, Steps, Which
+from leaderlease.base.parsing.times import parse_duration
 from leaderlease.client.sdk import NodeClient
-from leaderlease.parsing.times import parse_duration
 from leaderlease.wire.session import LeaseInfo
 from support.breaking import WallClock, tmpfs
 from support.checkers import history as facts

@@ -16,8 +16,8 @@ from typing import Any
 
 from faults import changes
 from leaderlease.errors import DiskFailed
+from leaderlease.node.storage.ownership import HEARTBEAT_S, PROOF_S
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
-from leaderlease.storage.proof import HEARTBEAT_S, PROOF_S
 from support.breaking import FSYNC, Tracer, WallClock, clock_rate, fill
 from support.network import Network
 from support.processes import Holder, Node, Quorum, boot_ms

@@ -8,7 +8,7 @@ from itertools import permutations
 from faults.chaos import Carried
 from faults.faults import LEASES, Field, Harm
 from faults.keepers import Keeper, watched
-from leaderlease.parsing.times import parse_duration
+from leaderlease.base.parsing.times import parse_duration
 from support.checkers.history import Kind
 from support.keeper import Plan
 from support.losses import ROUND_TRIP_MS, WRITE_MS, Losses, lost_at_ms, weigh

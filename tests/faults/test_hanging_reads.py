@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 import leaderlease.blocking
+from leaderlease.base.parsing.times import parse_duration
 from leaderlease.conventions.sidecar import FILE_TERMINATING
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.times import parse_duration
 from support.prerequisites import require
 from support.processes import DURATION, boot_ms
 from support.program import Program, free_ports

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from leaderlease.load.raw_load import RawSession
-from leaderlease.load.sessions import CA_FILE, tls_options
+from leaderlease.base.net import tls
+from leaderlease.base.open_files import raise_limit
+from leaderlease.cli.bench.raw_load import RawSession
+from leaderlease.cli.bench.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.net import tls
-from leaderlease.node.cgroup import Cgroup, find_cgroups
-from leaderlease.node.memory import SESSIONS_MIN
-from leaderlease.open_files import raise_limit
+from leaderlease.node.connections.cgroup import Cgroup, find_cgroups
+from leaderlease.node.connections.memory import SESSIONS_MIN
 from support.prerequisites import require
 from support.waiting import until_async
 

@@ -3,7 +3,7 @@
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from leaderlease.parsing.times import parse_duration
+from leaderlease.base.parsing.times import parse_duration
 from support.checkers.history import Event, Kind
 from support.checkers.progress import check_progress
 from support.network import Network

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.storage.inspect import inspect
+from leaderlease.node.storage.inspect import inspect
 from support import messages as said
 from support.prerequisites import require
 from support.refusals import names

@@ -13,7 +13,7 @@ from pathlib import Path
 sys.path[:0] = [str(Path(__file__).parents[1]), str(Path(__file__).parents[2] / "operator")]
 
 from leaderlease.errors import StorageError  # noqa: E402  (after the path is set)
-from leaderlease.storage.sqlite import open_storage  # noqa: E402
+from leaderlease.node.storage.sqlite import open_storage  # noqa: E402
 from support.disks import record  # noqa: E402
 
 REGISTERS = 50

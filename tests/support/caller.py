@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from leaderlease.node.connection import Connection
+from leaderlease.node.connections.connection import Connection
 from leaderlease.wire.codec import Codec
 from leaderlease.wire.session import Hello, Refused
 
@@ -12,7 +12,7 @@ WAIT_S = 20.0
 
 
 class Caller:
-    """A connection handler that queues received messages for the test to read (see ``node/connection.py``).
+    """A connection handler that queues received messages for the test to read (see ``node/connections/connection.py``).
 
     Attributes:
         connection: The test's end of the connection.

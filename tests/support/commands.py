@@ -1,14 +1,18 @@
 """Helpers for the CLI tests: the result of a command, and a program that holds leases."""
 
 import contextlib
+import sys
 import threading
 from collections.abc import Callable
+from pathlib import Path
 from typing import NamedTuple
 
 from leaderlease import blocking
 from leaderlease.errors import ConnectionFailed
 from support.durations import LONG_LEASE
 from support.waiting import PATIENCE_S
+
+PLUGIN = str(Path(sys.executable).with_name("kubectl-leaderlease"))
 
 
 class Ran(NamedTuple):

@@ -5,12 +5,12 @@ from pathlib import Path
 from queue import SimpleQueue
 
 from leaderlease.errors import StorageError
+from leaderlease.node.storage.ownership import PROOF_S
+from leaderlease.node.storage.sqlite import SqliteStorage, open_storage
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import Configuration, first_configuration
-from leaderlease.storage.proof import PROOF_S
-from leaderlease.storage.sqlite import SqliteStorage, open_storage
 
 CLUSTER = "c0c0c0c0-0000-4000-8000-000000000001"
 OTHER_CLUSTER = "c0c0c0c0-0000-4000-8000-000000000002"

@@ -3,9 +3,9 @@
 from typing import Any
 
 from leaderlease.node.engine.requests.auth import ADMIN, Principal
-from leaderlease.node.engine.requests.periods import PERIOD
+from leaderlease.node.engine.requests.job_records import PERIOD
 from leaderlease.wire import session as wire
-from leaderlease.wire.session.periods import NO_STEP
+from leaderlease.wire.session.job_records import NO_STEP
 from support.nodes import NAME, Client, Cluster
 
 START_S = 960

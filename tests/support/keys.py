@@ -2,8 +2,8 @@
 
 import pytest
 
+from leaderlease.base.parsing.names import stored_name
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.names import stored_name
 
 TEXT_KEYS = (
     "ann+shop@example.org",

@@ -3,7 +3,7 @@
 The constants were recorded from ``Leases().Update`` of client-go 0.36.2, for the Lease ``SERVE_AS`` at ``VERSION``.
 """
 
-from leaderlease.http.messages import Request
+from leaderlease.base.http.messages import Request
 
 SERVE_AS = "kube-system/my.controller"
 COLLECTION = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"

@@ -13,11 +13,11 @@ from functools import partial
 from typing import Final
 
 from leaderlease.errors import DiskFailed, StorageError, WrongDirectory, invariant
+from leaderlease.node.storage.base import Boot, Durable, Identity, Loaded, OnRead
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.unloaded import Unloaded
-from leaderlease.storage.base import Boot, Durable, Identity, Loaded, OnRead
 
 BATCH_MAX: Final = 1023
 """The maximum number of entries in one batch, as in ``writer``."""

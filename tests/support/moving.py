@@ -7,9 +7,9 @@ from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Failure, Replied
 from leaderlease.client.core.requests import Request
 from leaderlease.client.core.session import SessionCore
+from leaderlease.client.transport.backup_connection import BackupConnection, DialSchedule
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.client.transport.failover import Contact, Dial, Failover, HangUp, Unreachable
-from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Routes
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
@@ -79,7 +79,7 @@ class Mover:
         self.cluster = cluster
         self.core = SessionCore(rho_ppm=500, is_pinned=is_pinned)
         routes = Routes([Endpoint(name, 0) for name in endpoints], has_tls=False)
-        reserve = None if turns is None else Reserve(routes, turns, lambda: 0.5)
+        reserve = None if turns is None else BackupConnection(routes, turns, lambda: 0.5)
         self.failover = Failover(self.core, routes, routes.own[0], lambda: 0.5, reserve)
         self.hung: set[str] = set()
         self.refusing: set[str] = set()

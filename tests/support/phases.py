@@ -22,7 +22,7 @@ from leaderlease.node.engine.lease.state import (
     Acquiring,
     Confirming,
     Hints,
-    Lease,
+    LeaseState,
     Probing,
     Reacquiring,
     StepContext,
@@ -118,7 +118,7 @@ _PHASE_OF_ATTEMPT: Final = {
 }
 
 
-def phase_of(lease: Lease) -> Phase:
+def phase_of(lease: LeaseState) -> Phase:
     """Derive the current state machine phase from a lease's state."""
     if lease.attempt is not None:
         return _PHASE_OF_ATTEMPT[type(lease.attempt)]
@@ -136,7 +136,7 @@ TABLE = {
 } | {(old, DUE_WORK, new) for old, row in DUE_WORK_TRANSITIONS.items() for new in row}
 
 
-def transitions(before: Lease, event: Event, context: StepContext, *, after: Lease) -> set[Transition]:
+def transitions(before: LeaseState, event: Event, context: StepContext, *, after: LeaseState) -> set[Transition]:
     """Return the phase transitions that occurred in one step of the state machine.
 
     The event handler is run again in isolation to determine the intermediate phase.
@@ -148,7 +148,9 @@ def transitions(before: Lease, event: Event, context: StepContext, *, after: Lea
     return {(old, cause, new) for old, cause, new in parts if old is not new}
 
 
-def handle_checked(before: Lease, event: Event, context: StepContext, hints: Hints) -> tuple[Lease, list[Effect]]:
+def handle_checked(
+    before: LeaseState, event: Event, context: StepContext, hints: Hints
+) -> tuple[LeaseState, list[Effect]]:
     """Call ``handle``, and assert that the state table lists the transitions of the step."""
     after, effects = handle(before, event, context, hints)
     unlisted = transitions(before, event, context, after=after) - TABLE

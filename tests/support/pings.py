@@ -1,6 +1,6 @@
 """For tests that run a node's peer layer without its driver."""
 
-from leaderlease.node.peers import Peers
+from leaderlease.node.connections.peers import Peers
 from leaderlease.paxos.messages import Ping, Pong
 
 

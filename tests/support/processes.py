@@ -26,8 +26,8 @@ from typing import Any, Self
 
 import leaderlease
 from leaderlease.local.ports import free_ports
+from leaderlease.node.storage.inspect import inspect
 from leaderlease.paxos.register import LEASE
-from leaderlease.storage.inspect import inspect
 from support.checkers.belief import check_belief
 from support.checkers.history import Event, Kind, read_history, show
 from support.checkers.terms import check_tokens

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.net.dns import Names
+from leaderlease.base.net.dns import Names
 
 
 class Resolver:

@@ -5,7 +5,7 @@ from typing import Any, cast
 
 from prometheus_client import generate_latest
 
-from leaderlease.net.tls_reload import Reloader
+from leaderlease.base.net.tls_reload import Reloader
 from leaderlease.node.metrics import registry_of
 from leaderlease.node.node import Node
 

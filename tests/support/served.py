@@ -1,6 +1,6 @@
 """Whole nodes that serve real clients in virtual time, on machines that can fail.
 
-The engine, the client port and the codec are the product's. The links between members follow ``node/peers.py``: each
+The engine, the client port and the codec are the product's. The links between members follow ``peers.py``: each
 member sends requests over a connection of its own, pings over it, and closes it after ``SILENCE_MAX_S`` of silence.
 """
 
@@ -17,10 +17,10 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.node.addresses import ROUND_MAX_S
-from leaderlease.node.connection import Connection
-from leaderlease.node.peers import PING_PERIOD_S, SILENCE_MAX_S
-from leaderlease.node.server import SessionServer
+from leaderlease.node.connections.addresses import ROUND_MAX_S
+from leaderlease.node.connections.connection import Connection
+from leaderlease.node.connections.peers import PING_PERIOD_S, SILENCE_MAX_S
+from leaderlease.node.connections.server import SessionServer
 from leaderlease.paxos.membership import Member
 from leaderlease.version import __version__
 from leaderlease.wire.codec import CLIENT, NODE

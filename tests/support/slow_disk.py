@@ -4,7 +4,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from leaderlease.background.worker import Worker
+from leaderlease.base.background.worker import Worker
 
 
 class SlowDisk(Worker):

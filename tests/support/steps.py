@@ -8,7 +8,16 @@ from msgspec.structs import asdict, replace
 from leaderlease.node.engine.lease.candidates import EMPTY_QUEUE, Candidates
 from leaderlease.node.engine.lease.effects import Effect, StartBallot
 from leaderlease.node.engine.lease.events import Event, WakeTimerFired
-from leaderlease.node.engine.lease.state import NO_HINTS, Acquiring, Candidate, Hints, Lease, Pause, StepContext, Tenure
+from leaderlease.node.engine.lease.state import (
+    NO_HINTS,
+    Acquiring,
+    Hints,
+    LeaseState,
+    Pause,
+    QueuedCandidate,
+    StepContext,
+    Tenure,
+)
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
 from leaderlease.paxos.messages import CandidateInfo, RenewItem
@@ -33,9 +42,9 @@ TEXT: Any = _AnyText()
 """A placeholder that compares equal to any human-readable message."""
 
 
-def _candidate(name: str, session: int) -> Candidate:
+def _candidate(name: str, session: int) -> QueuedCandidate:
     holder = Holder(name, "", name[0] * 32)
-    return Candidate(session, 10 + session, holder, True, DURATION_MS, LOCK_DELAY_MS, info=CandidateInfo(name))
+    return QueuedCandidate(session, 10 + session, holder, True, DURATION_MS, LOCK_DELAY_MS, info=CandidateInfo(name))
 
 
 ALICE, BOB, CAROL = _candidate("alice", 1), _candidate("bob", 2), _candidate("carol", 3)
@@ -46,18 +55,18 @@ BOBS = replace(HELD, term=TERM + 1, holder=BOB.holder)
 VACANT = Value(TERM, None)
 
 
-def tenure(value: Value = HELD, ballot: Ballot = BALLOT, who: Candidate = ALICE, **fields: Any) -> Tenure:
+def tenure(value: Value = HELD, ballot: Ballot = BALLOT, who: QueuedCandidate = ALICE, **fields: Any) -> Tenure:
     """Return a node's record (``Tenure``) of a lease that has just been granted."""
     item = RenewItem(KEY, ballot.counter, digest(value))
     return Tenure(who.session, who.request, value, ballot, item, who.info, NOW, **fields)
 
 
-def lease(*queue: Candidate, **fields: Any) -> Lease:
+def lease(*queue: QueuedCandidate, **fields: Any) -> LeaseState:
     """Return a lease state with the given candidates in its queue."""
-    return Lease(KEY, queue=reduce(Candidates.joined, queue, EMPTY_QUEUE), **fields)
+    return LeaseState(KEY, queue=reduce(Candidates.joined, queue, EMPTY_QUEUE), **fields)
 
 
-def reading(*queue: Candidate, **fields: Any) -> Lease:
+def reading(*queue: QueuedCandidate, **fields: Any) -> LeaseState:
     """Return a lease state whose candidates are waiting for a quorum read.
 
     The queue cannot advance in this state, so a step shows only the effects of the event itself.
@@ -65,12 +74,14 @@ def reading(*queue: Candidate, **fields: Any) -> Lease:
     return lease(*queue, is_reading=True, **fields)
 
 
-def stepped(before: Lease, event: Event, hints: Hints = NO_HINTS, **context: Any) -> tuple[Lease, list[Effect]]:
+def stepped(
+    before: LeaseState, event: Event, hints: Hints = NO_HINTS, **context: Any
+) -> tuple[LeaseState, list[Effect]]:
     """Apply ``event`` to the lease state at time ``NOW``, and return the new state and the effects."""
     return handle_checked(before, event, StepContext(NOW, WALL, yield_ms=YIELD_MS, **context), hints)
 
 
-def on(before: Lease, event: Event, **context: Any) -> Result:
+def on(before: LeaseState, event: Event, **context: Any) -> Result:
     """Apply ``event`` and return its effects and the changed fields, except the derived field ``wake_ms``."""
     after, effects = stepped(before, event, **context)
     fields = asdict(replace(after, wake_ms=before.wake_ms))
@@ -93,14 +104,14 @@ def promises_for(ballot: Ballot) -> Prepared:
     return Prepared(ballot, frozenset("12"), ZERO, None)
 
 
-def start(who: Candidate, **fields: Any) -> StartBallot:
+def start(who: QueuedCandidate, **fields: Any) -> StartBallot:
     """Return the effect that starts a ballot for a candidate."""
     return StartBallot(
         who.nonce, Acquire(who.holder, DURATION_MS, LOCK_DELAY_MS, WALL, who.held_term), who.session, **fields
     )
 
 
-def tries(who: Candidate, **changed: Any) -> Result:
+def tries(who: QueuedCandidate, **changed: Any) -> Result:
     """Return the expected result of a state machine step that starts a ballot for the candidate ``who``."""
     return gives(start(who), attempt=Acquiring(who), **changed)
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from leaderlease.node.storage.base import Boot
+from leaderlease.node.storage.sqlite import SqliteStorage
 from leaderlease.paxos.acceptor import Ceiling
-from leaderlease.storage.base import Boot
-from leaderlease.storage.sqlite import SqliteStorage
 from support.disks import MEMBERS, Owner, configuration, record
 
 

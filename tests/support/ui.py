@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Any, NamedTuple, Self
 from urllib.parse import quote
 
-from leaderlease.cli.announced import Directory
 from leaderlease.cli.connection import Connection
-from leaderlease.cli.ui import serve_page
+from leaderlease.cli.member_discovery import KnownEndpoints
+from leaderlease.cli.ui.command import serve_page
+from leaderlease.cli.ui.table import FirstStep
 from leaderlease.cli.why import explain_lease
-from leaderlease.ui.table import FirstStep
 from support.program import Program
 from support.waiting import PATIENCE_S, until
 
@@ -136,7 +136,7 @@ class Tab:
 async def serve(connection: Connection, port: int, prefix: str = "") -> None:
     """Serve the page in this process."""
     await serve_page(
-        Directory(connection),
+        KnownEndpoints(connection),
         listen=("127.0.0.1", port),
         explain=partial(explain_lease, connection),
         first_step=partial(FirstStep, "", ""),

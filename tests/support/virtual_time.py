@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from leaderlease.background.worker import Worker
+from leaderlease.base.background.worker import Worker
+from leaderlease.base.net import dns
+from leaderlease.base.net.dns import Addresses
 from leaderlease.client import sdk
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.lease import WAIT_POLL_S
-from leaderlease.net import dns
-from leaderlease.net.dns import Addresses
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
 from support.waiting import PATIENCE_S
 

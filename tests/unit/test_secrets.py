@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 import leaderlease
+from leaderlease.base.parsing.files import read_text, read_token
 from leaderlease.cli import log_to_stderr, main
 from leaderlease.cli.connection import Connection
 from leaderlease.errors import ConfigError, conceal
-from leaderlease.parsing.files import read_text, read_token
 from leaderlease.wire.session import own_hello
 from support.refusals import raises
 

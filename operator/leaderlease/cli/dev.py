@@ -15,7 +15,8 @@ import click
 from rich.console import Console
 from rich.text import Text
 
-from leaderlease.background.streams import queue_stderr, queue_stdout
+from leaderlease.base.background.streams import queue_stderr, queue_stdout
+from leaderlease.base.parsing.values import printable_line
 from leaderlease.cli.dev_board import show_board
 from leaderlease.cli.output import NOTHING, Stream, clock_time, output_option
 from leaderlease.cli.terminal import PLAIN_WIDTH, Output
@@ -27,7 +28,6 @@ from leaderlease.local.foreground import Stopped, run_until_stopped
 from leaderlease.local.quorum import PORT_FIRST, PORT_STEP, LocalQuorum, remembered_quorum
 from leaderlease.local.supervisor import supervise
 from leaderlease.node.config import size_warnings
-from leaderlease.parsing.values import printable_line
 from leaderlease.paxos.membership import MEMBERS_MAX
 from leaderlease.wire.session import Transition
 

@@ -11,12 +11,12 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
+from leaderlease.base.parsing.values import printable_line
 from leaderlease.cli.layout import shorten_middle
 from leaderlease.cli.sets import held_parts, read_sets
 from leaderlease.client.sdk import Client, NodeClient
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.parsing.values import printable_line
 from leaderlease.wire.session import LeaseInfo
 
 PERIOD_S: Final = 0.25

@@ -10,10 +10,10 @@ from typing import Final
 
 import click
 
+from leaderlease.base.net.reasons import REFUSED
+from leaderlease.base.parsing.hosts import is_loopback
 from leaderlease.client.transport import pod_directory
 from leaderlease.conventions.endpoint import VARIABLE_HOST
-from leaderlease.net.reasons import REFUSED
-from leaderlease.parsing.hosts import is_loopback
 
 HABITS: Final = (
     ("lock elect campaign acquire exec", "run", "run a command under a lease with `{} --lease NS/NAME -- CMD`"),

@@ -8,7 +8,7 @@ import click
 from leaderlease.cli.output import Table, age, show_table
 from leaderlease.diagnosis.explanation import Job
 from leaderlease.diagnosis.jobs import AHEAD_MS, troubled
-from leaderlease.wire.session.periods import shown_period
+from leaderlease.wire.session.job_records import shown_period
 
 JOBS_SHOWN: Final = 20
 """How many jobs a summary shows. JSON and YAML have all."""

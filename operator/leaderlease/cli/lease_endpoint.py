@@ -7,15 +7,15 @@ from typing import Any
 
 import click
 
+from leaderlease.base.parsing.hosts import is_loopback, refuse_address
+from leaderlease.base.parsing.names import parse_declarable_name, parse_leases
 from leaderlease.cli import log_to_stderr, pod_options, types
-from leaderlease.cli.grouped import CONNECTION, GroupedCommand
+from leaderlease.cli.option_groups import CONNECTION, GroupedCommand
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.conventions.endpoint import COMMAND, PORT_ENDPOINT, parse_gate, parse_kubernetes_lease
 from leaderlease.conventions.settings import ENDPOINT_SETTINGS
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.hosts import is_loopback, refuse_address
-from leaderlease.parsing.names import parse_declarable_name, parse_leases
 from leaderlease.pod.config import parse_listen
 
 

@@ -10,10 +10,10 @@ from typing import Any
 
 import click
 
+from leaderlease.base.parsing.files import read_token, require_token, shown_path
 from leaderlease.client.transport import pod_directory, variables
 from leaderlease.client.transport.endpoints import ENDPOINTS_DEFAULT, ENDPOINTS_VARIABLE
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_token, require_token, shown_path
 
 Tls = tuple[str | None, str | None, str]
 """The paths to the certificate, private key and CA certificate files."""

@@ -9,13 +9,13 @@ from typing import Any
 
 import click
 
+from leaderlease.base.parsing.names import parse_identity
+from leaderlease.base.parsing.values import plain_line
 from leaderlease.cli import types
 from leaderlease.cli.options import tls_paths
 from leaderlease.conventions.settings import HEALTH_SETTINGS, Choices, Integers, Seconds, Setting
 from leaderlease.conventions.sidecar import VARIABLE_POD_LABEL
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.names import parse_identity
-from leaderlease.parsing.values import plain_line
 from leaderlease.pod.config import PodConfig, parse_listen
 
 Decorator = Callable[[Any], Any]

@@ -8,10 +8,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.net.reasons import reason_at
 from leaderlease.cli.connection import Connection
 from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError
-from leaderlease.net.reasons import reason_at
 from leaderlease.wire.session.handshake import TOO_OLD
 from leaderlease.wire.standing import Standing
 

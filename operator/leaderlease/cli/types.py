@@ -1,4 +1,4 @@
-"""Option types for click, based on ``leaderlease.parsing``.
+"""Option types for click, based on ``leaderlease.base.parsing``.
 
 Keep this module's imports minimal, because ``leaderlease run`` loads it before forking the watchdog process.
 """
@@ -12,11 +12,11 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
-from leaderlease.bounds import WIRE_INTEGER_MAX
+from leaderlease.base.bounds import WIRE_INTEGER_MAX
+from leaderlease.base.parsing.names import parse_declarable_name, parse_lease, plain_identity
+from leaderlease.base.parsing.times import format_duration, parse_duration, parse_seconds
+from leaderlease.base.parsing.values import LOG_FORMATS, LOG_LEVELS, parse_restriction, parse_switch, refuse
 from leaderlease.conventions.namespace import full_name
-from leaderlease.parsing.names import parse_declarable_name, parse_lease, plain_identity
-from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds
-from leaderlease.parsing.values import LOG_FORMATS, LOG_LEVELS, parse_restriction, parse_switch, refuse
 
 VARIABLE_PREFIX: Final = "LEADERLEASE_"
 SIMILARITY_MIN: Final = 0.85

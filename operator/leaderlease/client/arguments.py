@@ -16,10 +16,8 @@ from typing import Final, SupportsFloat
 
 import msgspec
 
-from leaderlease.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
-from leaderlease.conventions.namespace import full_name
-from leaderlease.parsing.fields import ChoiceField, TimeField
-from leaderlease.parsing.names import (
+from leaderlease.base.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
+from leaderlease.base.parsing.names import (
     KEY_CHARS_MAX,
     NAME_CHARS_MAX,
     parse_declarable_name,
@@ -27,8 +25,8 @@ from leaderlease.parsing.names import (
     plain_identity,
     stored_name,
 )
-from leaderlease.parsing.times import parse_duration, parse_seconds
-from leaderlease.parsing.values import (
+from leaderlease.base.parsing.times import parse_duration, parse_seconds
+from leaderlease.base.parsing.values import (
     TEXT_CHARS_MAX,
     is_encodable,
     parse_choice,
@@ -40,7 +38,9 @@ from leaderlease.parsing.values import (
     refuse,
     refuse_secret,
 )
+from leaderlease.conventions.namespace import full_name
 from leaderlease.paxos.lease import TERM_MAX
+from leaderlease.wire.spec_fields import ChoiceField, TimeField
 
 LEASE_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + KEY_CHARS_MAX + 2
 """The maximum length of a stored ``namespace/name/key``."""

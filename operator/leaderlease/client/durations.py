@@ -4,11 +4,11 @@ import logging
 import math
 from typing import Final
 
-from leaderlease.bounds import DURATION_MAX_MS
+from leaderlease.base.bounds import DURATION_MAX_MS
+from leaderlease.base.log_fields import about
+from leaderlease.base.parsing.names import split_part
+from leaderlease.base.parsing.times import format_duration
 from leaderlease.conventions.sets import JOB_DURATION_S
-from leaderlease.log_fields import about
-from leaderlease.parsing.names import split_part
-from leaderlease.parsing.times import format_duration
 
 REPORTED_MAX: Final = 1_000
 """Maximum number of declarations that one client warns about."""

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import Any, Final, Never, NoReturn
 
+from leaderlease.base.log_fields import about
 from leaderlease.client.lease import Grant, Lease
 from leaderlease.client.mixing import OfAsyncClient
-from leaderlease.client.origin import elsewhere
+from leaderlease.client.owner import elsewhere
 from leaderlease.errors import ConfigError, LeaseLost
-from leaderlease.log_fields import about
 
 WORK_NOT_STOPPED: Final = (
     "the task that entered the `async with` block has ended inside it, so nothing can stop the work when the lease "

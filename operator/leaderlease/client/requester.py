@@ -10,7 +10,7 @@ from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.repeats import Repeat, is_write
 from leaderlease.client.core.requests import Request, Watch
 from leaderlease.client.core.session import SessionCore
-from leaderlease.client.origin import Origin
+from leaderlease.client.owner import ClientOwner
 from leaderlease.client.transport.credentials import TokenFunction
 from leaderlease.client.transport.driver import SessionDriver
 from leaderlease.client.transport.endpoints import Endpoint
@@ -43,7 +43,7 @@ class Requester:
         token: The bearer token, or the function that returns it.
         timeout: The default timeout in seconds.
         waiting: The futures that fail when the client is closed.
-        origin: Where the client was opened, or None while it is closed.
+        owner: Where the client was opened, or None while it is closed.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class Requester:
         self.token = token
         self.timeout = timeout
         self.waiting: set[asyncio.Future[Any]] = set()
-        self.origin: Origin | None = None
+        self.owner: ClientOwner | None = None
         self._was_stale = False
 
     @staticmethod
@@ -76,8 +76,8 @@ class Requester:
 
     def check_open(self) -> None:
         """Raise ``ConnectionFailed`` unless the client is open in this process and event loop."""
-        if self.origin is not None:
-            self.origin.check()
+        if self.owner is not None:
+            self.owner.check()
         else:
             raise ConnectionFailed("the client is not connected; use it inside its `async with` block")
 

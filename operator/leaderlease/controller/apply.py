@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from leaderlease.base.log_fields import about
 from leaderlease.controller.actions import (
     Action,
     Annotate,
@@ -56,7 +57,6 @@ from leaderlease.controller.kube.resource import (
 )
 from leaderlease.controller.metrics import Metrics
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.log_fields import about
 
 CHANGE_WAIT_S: Final = 60.0
 """How long the operator waits for a membership change. The nodes continue the change after this timeout."""

@@ -12,7 +12,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.backoff import doubled
+from leaderlease.base.backoff import doubled
 from leaderlease.controller.actions import (
     Action,
     Annotate,

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.backoff import grown
+from leaderlease.base.backoff import grown
 from leaderlease.controller.connections.leadership import Leadership
 from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.apiserver import Api, ApiError
@@ -125,7 +125,7 @@ class JwksPublisher:
                 retry_s = 0.0 if is_done else grown(retry_s, first=RETRY_FIRST_S, longest=KEYS_EVERY_S)
                 due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self.api.pause_s)
             else:
-                await self.leadership.news.wait(due_s - time.monotonic() if watchers else math.inf)
+                await self.leadership.change_signal.wait(due_s - time.monotonic() if watchers else math.inf)
 
     def _reachable(self) -> list[QuorumWatcher]:
         """Return the quorums that are available to receive token verification keys.

@@ -8,7 +8,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
+from leaderlease.base.background.log_queue import DROPPED_HELP, dropped_lines
 from leaderlease.version import __version__
 
 CertificateState = tuple[Mapping[str, float], bool]

@@ -5,6 +5,7 @@ import time
 
 from kubernetes.aio import client
 
+from leaderlease.base.net.tls_reload import ClientTls
 from leaderlease.controller.apply import Applier
 from leaderlease.controller.connections.leadership import Leadership
 from leaderlease.controller.connections.pool import Connections
@@ -30,7 +31,6 @@ from leaderlease.controller.reconcilers.quorum import QuorumReconciler
 from leaderlease.controller.reconcilers.stand_in import StandIn
 from leaderlease.controller.seals.runner import Seals
 from leaderlease.controller.writer import Writer
-from leaderlease.net.tls_reload import ClientTls
 
 
 class Replica:
@@ -106,7 +106,7 @@ class Replica:
     def on_quorum_changed(self, name: str) -> None:
         """Follow a LeaderQuorum's endpoints, and reconcile it."""
         self.connections.follow(name)
-        self.leadership.news.announce()
+        self.leadership.change_signal.announce()
         self.installation.due.set()
         self.queue.add(QueueKey.quorum(name))
 
@@ -160,7 +160,7 @@ class Replica:
 
     def on_view_changed(self, quorum: str) -> None:
         """Reconcile a LeaderQuorum, and also its LeaderLeases if the change concerns them."""
-        self.leadership.news.announce()
+        self.leadership.change_signal.announce()
         watcher = self.watchers.get(quorum)
         if watcher is None:
             return
@@ -179,7 +179,7 @@ class Replica:
 
     def on_leadership_changed(self) -> None:
         """Forget earlier writes, and reconcile all objects if this replica may write now."""
-        self.leadership.news.announce()
+        self.leadership.change_signal.announce()
         self.writer.reset()
         self.leases.shards.reset()
         if self.leadership.can_write_status():

@@ -10,11 +10,11 @@ import time
 from functools import partial
 from typing import Final
 
+from leaderlease.base.log_fields import about
 from leaderlease.controller.apply import NotLeading
 from leaderlease.controller.kube.queue import QueueKey, Subject
 from leaderlease.controller.wiring import Replica
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.log_fields import about
 
 WORKERS: Final = 8
 """Number of objects reconciled concurrently."""

@@ -29,6 +29,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.base.log_fields import about
 from leaderlease.controller import attempts
 from leaderlease.controller.actions import Action, Apply, PatchStatus, Post, QuorumAction, changed_field
 from leaderlease.controller.apply import Applier, NotLeading
@@ -39,7 +40,6 @@ from leaderlease.controller.kube.conditions import Reason
 from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import Kind
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.log_fields import about
 
 PATIENCE_S: Final = 2.0
 """How long a caller waits for a write. After that, the write is reported as unanswered."""

@@ -8,11 +8,11 @@ import os
 from pathlib import Path
 from typing import Final
 
+from leaderlease.base.parsing.files import read_bytes, read_text
+from leaderlease.base.parsing.names import LABEL_FORM, OWN_NAMESPACE, in_namespace, is_label
+from leaderlease.base.parsing.values import refuse
 from leaderlease.conventions.endpoint import PATH_SERVICE_ACCOUNT, VARIABLE_HOST
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_bytes, read_text
-from leaderlease.parsing.names import LABEL_FORM, OWN_NAMESPACE, in_namespace, is_label
-from leaderlease.parsing.values import refuse
 
 DEFAULT: Final = "default"
 VARIABLE: Final = "LEADERLEASE_NAMESPACE"

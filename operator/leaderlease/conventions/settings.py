@@ -7,9 +7,9 @@ refuses a value with which the sidecar would not start.
 
 from typing import Any, Final, NamedTuple
 
-from leaderlease.bounds import PRIORITY_MAX
-from leaderlease.parsing.times import parse_seconds
-from leaderlease.parsing.values import LOG_LEVELS, refuse
+from leaderlease.base.bounds import PRIORITY_MAX
+from leaderlease.base.parsing.times import parse_seconds
+from leaderlease.base.parsing.values import LOG_LEVELS, refuse
 
 
 class Seconds(NamedTuple):

@@ -4,8 +4,8 @@ import json
 import shlex
 from itertools import chain
 
+from leaderlease.base.parsing.times import format_duration
 from leaderlease.diagnosis.facts import Facts, PodFacts
-from leaderlease.parsing.times import format_duration
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, Spec
 

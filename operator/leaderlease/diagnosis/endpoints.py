@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.parsing.times import format_duration, format_rounded
 from leaderlease.conventions.endpoint import NOT_LEADER, Code
 from leaderlease.conventions.singleton import MARKER
 from leaderlease.diagnosis import causes, commands
@@ -22,7 +23,6 @@ from leaderlease.diagnosis.refusals import (
     request_refused,
 )
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
-from leaderlease.parsing.times import format_duration, format_rounded
 
 ANNOTATION: Final = "leaderlease.dev/lease-endpoint"
 SILENCE_MIN_MS: Final = 60_000

@@ -11,6 +11,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.parsing.names import split_part
+from leaderlease.base.parsing.times import format_duration, format_rounded
 from leaderlease.conventions.sets import JOB_DURATION_S
 from leaderlease.diagnosis import causes, commands, endpoints, singletons
 from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, workload_causes
@@ -35,8 +37,6 @@ from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases, similar_words
 from leaderlease.diagnosis.stalls import unanswered
 from leaderlease.diagnosis.terms import combined
-from leaderlease.parsing.names import split_part
-from leaderlease.parsing.times import format_duration, format_rounded
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.session import Spec
 

@@ -2,12 +2,12 @@
 
 import msgspec
 
+from leaderlease.base.parsing.names import split_part
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Job, Leader, Term
 from leaderlease.diagnosis.sets import Parts
-from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec, Transition
-from leaderlease.wire.session.periods import JobRecord
+from leaderlease.wire.session.job_records import JobRecord
 from leaderlease.wire.session.queries import RefusedClient
 from leaderlease.wire.standing import Standing
 

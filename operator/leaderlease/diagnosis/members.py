@@ -10,8 +10,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.base.net.reasons import NO_MAJORITY
 from leaderlease.diagnosis.facts import NodeFacts
-from leaderlease.net.reasons import NO_MAJORITY
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import VOTING, name_at
 

@@ -10,6 +10,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.base.log_fields import LogEvent
+from leaderlease.base.parsing.values import printable_line
 from leaderlease.conventions.endpoint import is_kubernetes_lease
 from leaderlease.conventions.sidecar import shortened_reason
 from leaderlease.diagnosis import causes, commands
@@ -24,8 +26,6 @@ from leaderlease.diagnosis.facts import (
     SidecarReport,
 )
 from leaderlease.diagnosis.locked_out import REMEDIES
-from leaderlease.log_fields import LogEvent
-from leaderlease.parsing.values import printable_line
 
 REPORT_BYTES_MAX: Final = 128 << 10
 """Enough for the owners of 256 shards, with the longest names of pods."""

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.atomic_write import write_atomically
+from leaderlease.base.atomic_write import write_atomically
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.errors import ConfigError
 

@@ -7,13 +7,13 @@ import asyncio
 import logging
 from typing import Final
 
+from leaderlease.base.log_fields import about
 from leaderlease.client.queries import note_refusal
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.endpoint import NOT_LEADER, Code
 from leaderlease.endpoint.api.activity import Activity
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.log_fields import about
 from leaderlease.wire.session import EndpointRefusal
 
 PAUSE_S: Final = 1.0

@@ -21,7 +21,7 @@ import msgspec
 from leaderlease.conventions.sets import AutoSets
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.storage.proof import PROOF_MAX_S
+from leaderlease.node.storage.ownership import PROOF_MAX_S
 
 PARENT_POLL_S: Final = 0.2
 OPTIONS: Final = (f"--disk-timeout={PROOF_MAX_S:g}s",)

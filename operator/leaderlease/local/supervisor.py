@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from leaderlease.backoff import grown
+from leaderlease.base.backoff import grown
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 
 POLL_S: Final = 0.1

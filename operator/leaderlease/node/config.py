@@ -6,14 +6,14 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.base.parsing.hosts import is_loopback, parse_address, parse_listen, refuse_address
+from leaderlease.base.parsing.names import LABEL_FORM, UUID_HINT, is_label, parse_uuid
+from leaderlease.base.parsing.times import parse_seconds, parse_timeout
+from leaderlease.base.parsing.values import refuse, split_list
 from leaderlease.conventions.sets import AutoSets
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.hosts import is_loopback, parse_address, parse_listen, refuse_address
-from leaderlease.parsing.names import LABEL_FORM, UUID_HINT, is_label, parse_uuid
-from leaderlease.parsing.times import parse_seconds, parse_timeout
-from leaderlease.parsing.values import refuse, split_list
+from leaderlease.node.storage.ownership import PROOF_MAX_S, PROOF_MIN_S, PROOF_S
 from leaderlease.paxos.membership import ERA_MAX, MEMBERS_MAX
-from leaderlease.storage.proof import PROOF_MAX_S, PROOF_MIN_S, PROOF_S
 
 PORT_CLIENT: Final = 7400
 PORT_PEER: Final = 7401

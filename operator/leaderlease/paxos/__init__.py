@@ -5,5 +5,5 @@ Read in this order:
 1. The data: ``ballot``, ``lease``, ``messages`` and ``register``.
 2. One ballot: ``acceptor``, then ``proposer``. They use ``quorum``, ``evidence`` and ``table``.
 3. A change of members: ``membership``, ``copies``, ``reconfiguration`` and ``timers``.
-4. Vacant leases on disk: ``partial``, ``unloaded`` and ``buckets``.
+4. Vacant leases on disk: ``partial_table``, ``unloaded`` and ``buckets``.
 """

@@ -11,14 +11,14 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.bounds import DURATION_MAX_MS as DURATION_MAX_MS
-from leaderlease.bounds import DURATION_MIN_MS as DURATION_MIN_MS
-from leaderlease.bounds import NONCE_HEX as NONCE_HEX
-from leaderlease.bounds import PRIORITY_MAX as PRIORITY_MAX
-from leaderlease.bounds import TERM_MAX as TERM_MAX
+from leaderlease.base.bounds import DURATION_MAX_MS as DURATION_MAX_MS
+from leaderlease.base.bounds import DURATION_MIN_MS as DURATION_MIN_MS
+from leaderlease.base.bounds import NONCE_HEX as NONCE_HEX
+from leaderlease.base.bounds import PRIORITY_MAX as PRIORITY_MAX
+from leaderlease.base.bounds import TERM_MAX as TERM_MAX
+from leaderlease.base.parsing.times import format_duration, format_range
+from leaderlease.base.parsing.values import refuse
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.times import format_duration, format_range
-from leaderlease.parsing.values import refuse
 
 DURATION_DEFAULT_MS: Final = 3_000
 LOCK_DELAY_MAX_MS: Final = 3_600_000

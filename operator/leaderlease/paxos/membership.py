@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from leaderlease.bounds import TERM_MAX
+from leaderlease.base.bounds import TERM_MAX
 from leaderlease.errors import ConfigError
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value

@@ -17,7 +17,7 @@ from typing import Final
 
 from leaderlease.paxos.messages import Copied, Timers
 from leaderlease.paxos.register import NEVER
-from leaderlease.paxos.table import Table
+from leaderlease.paxos.table import RegisterTable
 
 TIMERS_PAGE_MAX: Final = 2_048
 """Maximum number of timers in one ``CopyPage``, including the timers for the page's own entries.
@@ -30,7 +30,7 @@ NO_TIMERS: Final = Timers((), (), UNREAD, is_first=False)
 """The timers of a page from a member whose times are not wanted, or not valid yet."""
 
 
-def report(table: Table, entries: Sequence[Copied], below: int, now_ms: int, *, is_end: bool) -> Timers:
+def report(table: RegisterTable, entries: Sequence[Copied], below: int, now_ms: int, *, is_end: bool) -> Timers:
     """Return the lease timers to send in a ``CopyPage`` that contains ``entries``.
 
     The last page also includes the next batch of timers with an index lower than ``below``. Indexes refer to

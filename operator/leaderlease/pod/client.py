@@ -7,12 +7,12 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from leaderlease.base.log_fields import LogEvent, about
+from leaderlease.base.net.tls_reload import ClientTls
+from leaderlease.base.parsing.files import read_token
 from leaderlease.client.campaigner import Campaigner
 from leaderlease.client.sdk import Client
 from leaderlease.errors import CauseCode, ConnectionFailed, LeaseRefused, OutcomeUnknown, QuorumUnavailable
-from leaderlease.log_fields import LogEvent, about
-from leaderlease.net.tls_reload import ClientTls
-from leaderlease.parsing.files import read_token
 from leaderlease.pod.tasks import Tasks
 
 

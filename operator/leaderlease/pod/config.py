@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from leaderlease.base.parsing import hosts
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.conventions.settings import STEP_DOWN_GRACE
-from leaderlease.parsing import hosts
 from leaderlease.pod.client import ClientConfig
 
 

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
+from leaderlease.base.background.log_queue import DROPPED_HELP, dropped_lines
 from leaderlease.version import __version__
 
 CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"

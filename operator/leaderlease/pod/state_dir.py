@@ -26,11 +26,11 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.atomic_write import write_atomically
-from leaderlease.background.worker import Job, Worker
+from leaderlease.base.atomic_write import write_atomically
+from leaderlease.base.background.worker import Job, Worker
+from leaderlease.base.log_fields import about
 from leaderlease.client.core.clock import Clock, Instant
 from leaderlease.errors import ConfigError
-from leaderlease.log_fields import about
 from leaderlease.paxos.lease import NONCE_HEX
 
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any, Final
 
-from leaderlease.background.worker import Worker
+from leaderlease.base.background.worker import Worker
+from leaderlease.base.net.reasons import cannot_listen
 from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.net.reasons import cannot_listen
 from leaderlease.run.processes import children
 
 REAP_PERIOD_S: Final = 5.0

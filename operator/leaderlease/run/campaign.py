@@ -6,16 +6,16 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Final
 
-from leaderlease.backoff import grown
+from leaderlease.base.backoff import grown
+from leaderlease.base.log_fields import about, attach
 from leaderlease.client.campaigner import Campaigner
 from leaderlease.client.election import campaign
+from leaderlease.client.jobs.job_call import JobCall
 from leaderlease.client.lease import Lease
-from leaderlease.client.periods import JobCall
 from leaderlease.client.sdk import Client
 from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.client.waiting import NotGranted
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, OutcomeUnknown
-from leaderlease.log_fields import about, attach
 from leaderlease.paxos.lease import Holder
 from leaderlease.run import sidecar
 from leaderlease.run.config import RunConfig

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from leaderlease.background.worker import Worker
+from leaderlease.base.background.worker import Worker
 from leaderlease.run.messages import MESSAGE_BYTES_MAX, boot_ms
 
 START_TIMEOUT_S: Final = 10.0

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from leaderlease.client.periods import Job
+from leaderlease.base.parsing.names import parse_identity
+from leaderlease.client.jobs.job_call import Job
 from leaderlease.client.queries import Duration
 from leaderlease.errors import ConfigError, LeaderLeaseError
-from leaderlease.parsing.names import parse_identity
 from leaderlease.run import nesting, signals
 from leaderlease.run.singleton.state import State
 

@@ -3,10 +3,10 @@
 import contextlib
 import logging
 
-from leaderlease.background import json_log
+from leaderlease.base.background import json_log
+from leaderlease.base.log_fields import Extra
+from leaderlease.base.parsing.values import printable_line
 from leaderlease.errors import conceal
-from leaderlease.log_fields import Extra
-from leaderlease.parsing.values import printable_line
 
 
 def print_error(text: str, *, level: int = logging.WARNING, extra: Extra | None = None) -> None:

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from leaderlease.atomic_write import write_atomically
-from leaderlease.background.worker import Worker
+from leaderlease.base.atomic_write import write_atomically
+from leaderlease.base.background.worker import Worker
 from leaderlease.client.lease import Lease
 
 

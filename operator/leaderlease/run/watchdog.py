@@ -75,7 +75,7 @@ _TFD_CLOEXEC: Final = os.O_CLOEXEC if hasattr(os, "O_CLOEXEC") else 0
 OnDeath = Callable[[list[str]], None]
 """A callback that runs in the watchdog after the wrapper and all of CMD's processes have exited.
 
-The callback receives the fields of the wrapper's last ``will`` message, which describes the lease to release.
+The callback receives the fields of the wrapper's last ``release_details`` message.
 """
 
 
@@ -90,9 +90,9 @@ class _TimerSpec(ctypes.Structure):
 class WatchdogProcess:
     """The wrapper's end of the connection to the watchdog. Messages in both directions are lists of text fields.
 
-    The wrapper sends ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n`` and ``will
-    field...``. A ``will`` message sets the arguments for the ``OnDeath`` callback, or cancels the callback if it has no
-    fields.
+    The wrapper sends ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n`` and
+    ``release_details field...``. The last sets the arguments for the ``OnDeath`` callback, or cancels the callback if
+    it has no fields.
 
     The watchdog sends ``failed errno``, ``late`` and ``exited code``. A ``late`` message means that a deadline has
     passed according to the watchdog's clock. The exit code is negative if CMD was killed by a signal.
@@ -181,7 +181,7 @@ def fork_watchdog(
     Args:
         argv: CMD and its arguments.
         on_death: Called in the watchdog if the wrapper exits while a lease is still registered for release (by a
-            ``will`` message).
+            ``release_details`` message).
         environment: The variables that CMD gets beside those of its lease.
 
     Raises:
@@ -205,9 +205,9 @@ def fork_watchdog(
         try:
             gc.disable()
             mine.close()
-            will = _Watchdog(theirs, argv, environment, leftover_ms=LEFTOVER_MS).serve()
-            if will and on_death is not None:
-                on_death(will)
+            release_details = _Watchdog(theirs, argv, environment, leftover_ms=LEFTOVER_MS).serve()
+            if release_details and on_death is not None:
+                on_death(release_details)
             code = 0
         finally:
             os._exit(code)
@@ -239,7 +239,7 @@ class _Watchdog:
         self._child = 0
         self._report = -1
         self._pending: list[int] = []
-        self._will: list[str] = []
+        self._release_details: list[str] = []
         self._has_survivor = False
         self._deadlines = Deadlines(math.inf, math.inf)
         self._wrapper_group = os.getpgrp()
@@ -266,8 +266,7 @@ class _Watchdog:
     def serve(self) -> list[str]:
         """Handle messages and enforce deadlines until the wrapper exits.
 
-        Return the fields of the wrapper's last ``will`` message, which describes the lease to release. Return none if a
-        process could not be killed.
+        Return the fields of the last ``release_details`` message. Return none if a process could not be killed.
         """
         if self._timer < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
@@ -276,7 +275,7 @@ class _Watchdog:
                 pass
         finally:
             self._end_all()
-        return [] if self._has_survivor else self._will
+        return [] if self._has_survivor else self._release_details
 
     def _handle_ready(self, ready: set[int]) -> bool:
         # Check the clock first, so that deadlines that passed during a pause take effect at once.
@@ -317,8 +316,8 @@ class _Watchdog:
                     self._send_message("exited", -signal.SIGTERM)
                     return
                 self._spawn(dict(variable.split("=", 1) for variable in variables))
-            case ["will", *fields]:
-                self._will = fields
+            case ["release_details", *fields]:
+                self._release_details = fields
             case _ if not self._child:
                 # The wrapper sent this before it learned that CMD has exited.
                 return

@@ -19,8 +19,8 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-from leaderlease.atomic_write import write_atomically
-from leaderlease.background.worker import Worker
+from leaderlease.base.atomic_write import write_atomically
+from leaderlease.base.background.worker import Worker
 from leaderlease.client.core.clock import Clock
 from leaderlease.conventions.sets import shard_name
 from leaderlease.pod.state_dir import boot_id

@@ -5,11 +5,11 @@ import logging
 from collections.abc import Coroutine, Iterable
 from typing import Any, Final, NamedTuple
 
-from leaderlease.backoff import grown
+from leaderlease.base.backoff import grown
+from leaderlease.base.log_fields import about
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
-from leaderlease.log_fields import about
 from leaderlease.pod.state_dir import DISK_TIMEOUT_S, StateDir
 from leaderlease.sidecar.lease.state import Term
 from leaderlease.sidecar.view import Outlet, View

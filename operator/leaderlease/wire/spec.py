@@ -7,15 +7,15 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.bounds import DURATION_MAX_MS, DURATION_MIN_MS
+from leaderlease.base.bounds import DURATION_MAX_MS, DURATION_MIN_MS
+from leaderlease.base.parsing.names import plain_identity
+from leaderlease.base.parsing.times import format_duration, format_range
+from leaderlease.base.parsing.values import refuse
 from leaderlease.conventions.endpoint import parse_kubernetes_lease
 from leaderlease.conventions.sets import SHARDS_MAX
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.fields import ChoiceField, Field, TimeField
-from leaderlease.parsing.names import plain_identity
-from leaderlease.parsing.times import format_duration, format_range
-from leaderlease.parsing.values import refuse
 from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, Value, check_value
+from leaderlease.wire.spec_fields import ChoiceField, Field, TimeField
 
 IDENTITIES_MAX: Final = 256
 PERMANENT: Final = "is a permanent lock, which would stay held after a crash; declare it with a duration, such as 3s"

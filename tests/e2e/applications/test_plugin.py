@@ -16,9 +16,9 @@ import pytest
 
 from e2e.harness import audit, kube, plugin
 from e2e.harness.kube import Deploy
+from leaderlease.cli.plugin import access
+from leaderlease.cli.plugin.kubectl import Kubectl
 from leaderlease.cli.survey import survey
-from leaderlease.plugin import access
-from leaderlease.plugin.kubectl import Kubectl
 from support.documented import shown, type_in
 from support.program import Program
 from support.refusals import refused

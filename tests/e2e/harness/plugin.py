@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from e2e.harness import kube
-from leaderlease.plugin.access import QUORUM_READER
+from leaderlease.cli.plugin.access import QUORUM_READER
 from support.commands import Ran
 
 PROGRAMS = Path(sys.executable).parent

@@ -13,11 +13,11 @@ import leaderlease
 from e2e.harness import kube
 from e2e.harness.access import authority, issued, nodes
 from e2e.harness.reigns import boottime_ms
+from leaderlease.base.net import tls
+from leaderlease.base.net.tls_dial import dial_options
+from leaderlease.base.open_files import raise_limit
+from leaderlease.cli.bench.raw_load import RawSession
 from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
-from leaderlease.load.raw_load import RawSession
-from leaderlease.net import tls
-from leaderlease.net.tls_dial import dial_options
-from leaderlease.open_files import raise_limit
 from leaderlease.wire.session import own_hello
 from support.mirror import series
 from support.waiting import until_async

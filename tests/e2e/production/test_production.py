@@ -14,7 +14,7 @@ from e2e.harness.kube import Deploy
 from e2e.harness.reigns import boottime_ms
 from e2e.harness.work import IMAGE
 from leaderlease import __version__
-from leaderlease.storage import opening
+from leaderlease.node.storage import in_use_marker
 from support.documented import kubernetes_command, type_in
 from support.helm import PRODUCTION
 from support.releases import RELEASES, unpack
@@ -195,7 +195,9 @@ def hosts_off() -> Iterator[None]:
 def change_boot_ids() -> None:
     """Make the nodes wait as after a power loss. The hosts of this cluster share a kernel, which does not restart."""
     for claim in kube.get("pvc", "-n", kube.NAMESPACE):
-        marker = Path(kube.get("pv", claim["spec"]["volumeName"])["spec"]["hostPath"]["path"], "data", opening.NAME)
+        marker = Path(
+            kube.get("pv", claim["spec"]["volumeName"])["spec"]["hostPath"]["path"], "data", in_use_marker.NAME
+        )
         marker.write_text(json.dumps({**json.loads(marker.read_text()), "kernel": "before-the-power-loss"}))
 
 

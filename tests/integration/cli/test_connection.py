@@ -14,7 +14,7 @@ import trustme
 import yaml
 
 import leaderlease
-from leaderlease.client.core import greeting
+from leaderlease.client.core import hello
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.certificates import issue_files
@@ -163,8 +163,8 @@ def test_connecting_to_the_wrong_port_fails_with_an_error_that_names_the_port(cl
 
 
 def test_protocol_mismatch_error_shows_client_and_node_versions(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(greeting, "PROTOCOL_MIN", 98)
-    monkeypatch.setattr(greeting, "PROTOCOL_MAX", 99)
+    monkeypatch.setattr(hello, "PROTOCOL_MIN", 98)
+    monkeypatch.setattr(hello, "PROTOCOL_MAX", 99)
     refused(ask("get"), 69, ("98 to 99", "1 to 1"))
 
 

@@ -10,11 +10,11 @@ from types import SimpleNamespace
 import pytest
 import trustme
 
+from leaderlease.base.net import tls, tls_reload
+from leaderlease.base.net.tls_expiry import ends_of, expiry_warnings
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.net import tls, tls_reload
-from leaderlease.net.tls_expiry import ends_of, expiry_warnings
 from leaderlease.node.config import NodeConfig
-from leaderlease.node.listeners import Listeners
+from leaderlease.node.connections.listeners import Listeners
 from support.certificates import issue_files, write
 from support.commands import Cli
 from support.refusals import names, refused

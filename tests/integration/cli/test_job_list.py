@@ -14,15 +14,15 @@ from msgspec.structs import replace
 
 from integration.cli.test_why import why
 from leaderlease import Client, blocking, connect
-from leaderlease.cli import inquiry
+from leaderlease.cli import lease_facts
 from leaderlease.cli.jobs import JOBS_SHOWN
 from leaderlease.client import queries
 from leaderlease.client.queries import list_jobs, raise_record
 from leaderlease.client.requester import Requester
 from leaderlease.diagnosis import jobs
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.node.engine.requests.periods import AHEAD_MAX_S
-from leaderlease.wire.session.periods import FAILED, SUCCEEDED
+from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
+from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 from support.commands import Cli
 from support.durations import LONG_LEASE, SHORT_LEASE
 from support.refusals import names
@@ -51,8 +51,8 @@ def results(text: str) -> dict[str, str]:
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(jobs, "LIST_TIMEOUT_S", PATIENCE_S)
-    monkeypatch.setattr(inquiry, "STRAGGLERS_S", PATIENCE_S)
-    monkeypatch.setattr(inquiry, "RECORD_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(lease_facts, "STRAGGLERS_S", PATIENCE_S)
+    monkeypatch.setattr(lease_facts, "RECORD_TIMEOUT_S", PATIENCE_S)
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,7 @@ import pytest
 
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
 from leaderlease.node.config import LISTEN_S
-from leaderlease.storage.directory import DATABASE
+from leaderlease.node.storage.directory import DATABASE
 from support import messages as said
 from support.commands import Cli, Ran
 from support.refusals import names, refused

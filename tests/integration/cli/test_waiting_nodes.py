@@ -10,7 +10,7 @@ import pytest
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.lifecycle import files
 from leaderlease.node.lifecycle.facts import ClusterHistory
-from leaderlease.storage.aside import BEFORE_ERA, set_aside
+from leaderlease.node.storage.backups import BEFORE_ERA, set_aside
 from support.commands import Cli
 from support.refusals import names, refused
 from support.waiting import until

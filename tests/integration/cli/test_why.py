@@ -18,11 +18,11 @@ import trustme
 from integration.node.test_auth import Secured
 from leaderlease import LeaseRefused, blocking
 from leaderlease.cli.connection import Connection
+from leaderlease.cli.plugin.advice import Adviser
+from leaderlease.cli.plugin.kubectl import Kubectl
 from leaderlease.cli.why import explain_lease
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.plugin.advice import Adviser
-from leaderlease.plugin.kubectl import Kubectl
 from leaderlease.wire.spec import Spec
 from support.certificates import issue_files
 from support.commands import Candidate, Cli

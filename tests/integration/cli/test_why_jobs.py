@@ -14,13 +14,13 @@ import pytest
 from integration.cli.test_why import until_reason, why
 from integration.node.test_auth import Secured
 from leaderlease import blocking
-from leaderlease.cli import inquiry
+from leaderlease.cli import lease_facts
 from leaderlease.cli.connection import Connection
+from leaderlease.cli.plugin.kubectl import Kubectl
+from leaderlease.cli.plugin.why import explain_in_cluster
 from leaderlease.client.queries import raise_record
 from leaderlease.client.sdk import Client
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.plugin.kubectl import Kubectl
-from leaderlease.plugin.why import explain_in_cluster
 from support.commands import Cli
 from support.durations import LONG_LEASE
 from support.tables import first_in_ci
@@ -31,7 +31,7 @@ from unit.node.engine.requests.test_auth import ISSUER, KEY, jwks
 
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(inquiry, "RECORD_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(lease_facts, "RECORD_TIMEOUT_S", PATIENCE_S)
 
 
 async def _start(client: Client, name: str) -> None:
@@ -59,8 +59,8 @@ def test_job_that_starts_while_it_is_read_is_running_and_then_unfinished(
     cli: Cli, quorum: LocalQuorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name, endpoint = "jobs/late", quorum.endpoints[0]
-    read_record = inquiry.read_record
-    monkeypatch.setattr(inquiry.Directory, "complete", lambda *_: asyncio.sleep(0, {}))
+    read_record = lease_facts.read_record
+    monkeypatch.setattr(lease_facts.KnownEndpoints, "complete", lambda *_: asyncio.sleep(0, {}))
     leases = []
     with blocking.connect(endpoint) as caller:
 
@@ -70,7 +70,7 @@ def test_job_that_starts_while_it_is_read_is_running_and_then_unfinished(
                 await _start(client, name)
             return await read_record(client, name)
 
-        monkeypatch.setattr(inquiry, "read_record", start_first)
+        monkeypatch.setattr(lease_facts, "read_record", start_first)
         answer = why(cli, name, endpoint)
         assert (answer["code"], answer["reason"], answer["job"]["result"]) == (0, "Held", "Running")
         leases[0].release()
@@ -81,8 +81,8 @@ def test_job_that_starts_while_it_is_read_is_running_and_then_unfinished(
 def test_record_that_is_not_reported_in_time_leaves_the_answer_about_the_lease(
     cli: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(inquiry, "RECORD_TIMEOUT_S", 0)
-    monkeypatch.setattr(inquiry, "read_record", lambda *_: asyncio.Event().wait())
+    monkeypatch.setattr(lease_facts, "RECORD_TIMEOUT_S", 0)
+    monkeypatch.setattr(lease_facts, "read_record", lambda *_: asyncio.Event().wait())
     answer = until_reason(cli, "jobs/silent", endpoints, "NoCandidate")
     assert (answer["job"], any("job" in note for note in answer["notes"])) == (None, True)
 

@@ -6,7 +6,10 @@ import sys
 
 from support.fakenode import FakeNode
 
-HEAVY = "aiohttp click cryptography jwt kopf kubernetes prometheus_client rich sqlite3 yaml leaderlease.client.balancer"
+HEAVY = (
+    "aiohttp click cryptography jwt kopf kubernetes prometheus_client rich sqlite3 yaml "
+    "leaderlease.client.shards.balancer"
+)
 """Modules that only the nodes, the operator, the CLI and users of shards need."""
 
 

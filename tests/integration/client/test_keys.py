@@ -11,10 +11,10 @@ import pytest
 
 import leaderlease
 from leaderlease import blocking
+from leaderlease.base.parsing.names import stored_name
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.transport import pod_directory
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.names import stored_name
 from support.durations import LONG_LEASE
 from support.holder_fixtures import own_nodes, runs
 from support.keys import BAD_KEYS, TEXT_KEYS, refusal_of

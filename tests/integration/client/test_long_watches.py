@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 import leaderlease
+from leaderlease.cli.bench.raw_load import RawSession, hold_many
 from leaderlease.client.core.requests import WATCH_BUFFER_MAX, WATCH_PAGE, Watch
-from leaderlease.load.raw_load import RawSession, hold_many
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire import session as wire
 from support.session import ALICE, BOB, World

@@ -9,10 +9,10 @@ import pytest
 
 import leaderlease
 from leaderlease import blocking, testing
+from leaderlease.base.parsing.names import parse_leases, stored_name
 from leaderlease.client import arguments
 from leaderlease.conventions import namespace
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.names import parse_leases, stored_name
 from support.cli_fixtures import cli, no_settings  # noqa: F401
 from support.commands import Cli
 from support.waiting import until

@@ -133,7 +133,7 @@ def test_start_after_the_fork_runs_jobs_without_a_warning(serve):
     ],
 )
 def test_application_can_use_its_elector_before_the_fork(serve, use):
-    forever = "from leaderlease.background import prefork; prefork.WAIT_MAX_S = float('inf')"
+    forever = "from leaderlease.base.background import prefork; prefork.WAIT_MAX_S = float('inf')"
     until_said(serve(WORKERS, f"{forever}\nleader.start()\n{use}\nsay('loaded')"), "loaded")
 
 

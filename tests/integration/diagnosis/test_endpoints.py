@@ -12,7 +12,7 @@ import trustme
 from msgspec.structs import replace
 
 from leaderlease.cli.connection import Connection
-from leaderlease.cli.inquiry import ask_nodes
+from leaderlease.cli.lease_facts import ask_nodes
 from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import refusals
 from leaderlease.diagnosis.explain import explain

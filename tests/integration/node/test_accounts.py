@@ -13,11 +13,11 @@ from integration.node.test_auth import Secured
 from leaderlease import blocking
 from leaderlease.cli import main
 from leaderlease.errors import LeaseRefused
-from leaderlease.node.connection import Connection
+from leaderlease.node.connections.connection import Connection
 from leaderlease.node.engine.requests.auth import (
     LEEWAY_S,
 )
-from leaderlease.node.lifecycle.reception import ClientReception
+from leaderlease.node.lifecycle.early_connections import ClientReception
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT, NODE
 from leaderlease.wire.standing import VOTING, WAITING, Inquiry, Permit, Standing

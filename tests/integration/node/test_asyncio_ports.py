@@ -10,7 +10,7 @@ import uvloop
 
 from leaderlease.node import asyncio_ports as world
 from leaderlease.node.asyncio_ports import LATE_S, AsyncioPorts, LateTimer, raw_ms, raw_us, read_first
-from leaderlease.node.peer_directory import Directory
+from leaderlease.node.connections.peer_directory import PeerDirectory
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.wire.session import own_hello
 from support.bare import bare_peers
@@ -19,7 +19,7 @@ from support.memory import MemoryDisk, MemoryStorage
 
 def _ports(on_halt: Callable[[str], None]) -> AsyncioPorts:
     alone = first_configuration("cluster", {"a": ("a", "a:1")})
-    directory = Directory(alone, MemoryStorage(MemoryDisk("a")), lambda: own_hello("peer"))
+    directory = PeerDirectory(alone, MemoryStorage(MemoryDisk("a")), lambda: own_hello("peer"))
     return AsyncioPorts(bare_peers(directory, "a", now_us=raw_us), on_halt)
 
 

@@ -9,9 +9,9 @@ from leaderlease.node import node as node_module
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle.disk import store_configuration
 from leaderlease.node.node import Node
+from leaderlease.node.storage.sqlite import open_storage
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Ping, Pong
-from leaderlease.storage.sqlite import open_storage
 from leaderlease.wire.codec import CLIENT, PEER
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, GoAway, Hello, own_hello
 from leaderlease.wire.session.members import Endpoints

@@ -1,4 +1,4 @@
-"""Tests for a node's data directory checks, shutdown and client admission (``node/node.py``, ``node/server.py``)."""
+"""Tests for a node's data directory checks, shutdown and client admission."""
 
 import asyncio
 from pathlib import Path

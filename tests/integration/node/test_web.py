@@ -17,7 +17,7 @@ import trustme
 from msgspec.structs import replace
 
 import leaderlease
-from leaderlease.http.messages import HttpError, Request
+from leaderlease.base.http.messages import HttpError, Request
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node

@@ -33,7 +33,7 @@ from leaderlease.sidecar.api import metrics as sidecar_metrics
 from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.view import View
 from leaderlease.wire.session import Spec, Transition
-from leaderlease.wire.session.periods import FAILED, SUCCEEDED
+from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 from support.controller import Listener, empty_cache
 from support.core import ALICE, BOB
 from support.dashboard import CHART_FILES, metrics_of

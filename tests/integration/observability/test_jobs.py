@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from leaderlease.wire import session as wire
-from leaderlease.wire.session.periods import FAILED, SUCCEEDED
+from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 from support.alerts import nodes
 from support.manual import ROOT
 from support.nodes import NAME, Cluster, declare

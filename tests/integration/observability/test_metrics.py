@@ -13,10 +13,10 @@ import trustme
 from prometheus_client import Counter, Histogram, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
+from leaderlease.base.net import tls
+from leaderlease.base.net.tls_reload import Reloader
 from leaderlease.controller.metrics import Metrics
 from leaderlease.conventions.sets import seat_name, shard_name
-from leaderlease.net import tls
-from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.peerstats import SPAN_MIN_US
 from leaderlease.node.engine.views.chosen import HISTORY_MAX
 from leaderlease.node.metrics import LEASE_SERIES_MAX

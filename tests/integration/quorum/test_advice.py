@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from leaderlease.storage.opening import NAME
+from leaderlease.node.storage.in_use_marker import NAME
 from support.processes import Node, Quorum, succeed, type_in
 from support.refusals import names
 from support.waiting import until

@@ -6,7 +6,7 @@ import pytest
 
 import leaderlease
 from leaderlease.client.core.session import HELLO_TIMEOUT_MS
-from leaderlease.node.server import SILENCE_MAX_S
+from leaderlease.node.connections.server import SILENCE_MAX_S
 from support.checkers.history import Kind
 from support.checkers.terms import check_durability, check_fence
 from support.fence import FencedResource

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from leaderlease.errors import DiskFailed
-from leaderlease.storage.opening import NAME
+from leaderlease.node.storage.in_use_marker import NAME
 from support import messages as said
 from support.processes import Quorum, boot_ms
 from support.waiting import until

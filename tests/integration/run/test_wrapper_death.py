@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.run.death import why_not_released
+from leaderlease.run.release_on_death import why_not_released
 from support.refusals import names
 from support.waiting import PATIENCE_S, until
 from support.wrappers import Runs, children, descendants, end, is_alive, next_line, worked

@@ -14,7 +14,7 @@ import pytest
 import leaderlease.blocking
 from leaderlease.conventions.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.sidecar.signs import is_listening
+from leaderlease.sidecar.liveness import is_listening
 from support import messages as said
 from support.application import Application
 from support.durations import SHORT_LEASE

@@ -1,4 +1,4 @@
-"""The checks of the port, the lock file and the ``preStop`` hook repeat in their own threads (``sidecar/signs.py``)."""
+"""The checks of the port, the lock file and the ``preStop`` hook repeat in their own threads (``liveness.py``)."""
 
 import asyncio
 import contextlib
@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from leaderlease.background import worker
-from leaderlease.background.worker import Worker
+from leaderlease.base.background import worker
+from leaderlease.base.background.worker import Worker
 from leaderlease.conventions.sidecar import FILE_TERMINATING
-from leaderlease.sidecar import signs, sock_diag
+from leaderlease.sidecar import liveness, sock_diag
 from support.program import free_ports
 from support.waiting import PATIENCE_S, until_async
 
@@ -63,10 +63,10 @@ class Pod:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.folder = folder
         self.server = socket.create_server(("127.0.0.1", free_ports(1)[0]))
-        self.lock = signs.LockFile(folder / "app.lock")
+        self.lock = liveness.LockFile(folder / "app.lock")
         self.handle = os.open(folder / "app.lock", os.O_RDONLY)
-        self.hook = signs.StopHook(folder)
-        self.spies = {"port": Spy(signs._search), "lock": Spy(self.lock._try_lock), "hook": Spy(os.access)}
+        self.hook = liveness.StopHook(folder)
+        self.spies = {"port": Spy(liveness._search), "lock": Spy(self.lock._try_lock), "hook": Spy(os.access)}
         self.reports: dict[str, list[bool]] = {check: [] for check in CHECKS}
         self.calls_at_report: dict[str, int] = {}
         self.free_without_lock = 0
@@ -74,14 +74,14 @@ class Pod:
         self.tasks: dict[str, asyncio.Task[None]] = {}
         self.lookup = Spy(lambda _: False)
         """Finds nothing, as under gVisor, so that each check of the port searches the tables."""
-        monkeypatch.setattr(signs, "finds_listener", self.lookup)
-        monkeypatch.setattr(signs, "_search", self.spies["port"])
+        monkeypatch.setattr(liveness, "finds_listener", self.lookup)
+        monkeypatch.setattr(liveness, "_search", self.spies["port"])
         monkeypatch.setattr(self.lock, "_try_lock", self.spies["lock"])
-        monkeypatch.setattr(signs, "os", SimpleNamespace(**vars(os) | {"access": self.spies["hook"]}))
+        monkeypatch.setattr(liveness, "os", SimpleNamespace(**vars(os) | {"access": self.spies["hook"]}))
 
     async def start(self) -> None:
         watches: dict[str, Coroutine[Any, Any, None]] = {
-            "port": signs.watch_port(self.server.getsockname()[1], partial(self._report, "port")),
+            "port": liveness.watch_port(self.server.getsockname()[1], partial(self._report, "port")),
             "lock": self.lock.watch(self._report_lock),
             "hook": self._watch_hook(),
         }
@@ -132,8 +132,8 @@ class Pod:
 
 @pytest.fixture
 async def pod(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Pod]:
-    monkeypatch.setattr(signs, "POLL_S", 0.001)
-    monkeypatch.setattr(signs, "Worker", partial(Worker, linger_s=0.0))
+    monkeypatch.setattr(liveness, "POLL_S", 0.001)
+    monkeypatch.setattr(liveness, "Worker", partial(Worker, linger_s=0.0))
     made = Pod(tmp_path, monkeypatch)
     try:
         await made.start()
@@ -225,7 +225,7 @@ async def test_h23_hook_of_the_previous_process_does_not_count_while_its_removal
     tmp_path: Path, hung_unlink: threading.Event
 ) -> None:
     (tmp_path / FILE_TERMINATING).touch()
-    hook = signs.StopHook(tmp_path)
+    hook = liveness.StopHook(tmp_path)
     both = asyncio.gather(hook.reset(), hook.has_run())
     await until_async(lambda: hook._worker.backlog == 2)
     hung_unlink.set()

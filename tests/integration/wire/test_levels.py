@@ -16,7 +16,7 @@ import pytest
 
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.node.peer_directory import Directory
+from leaderlease.node.connections.peer_directory import PeerDirectory
 from leaderlease.wire.codec import CLIENT, PEER, Codec
 from leaderlease.wire.session import LEVEL, Hello, own_hello
 from leaderlease.wire.session.handshake import LEVEL_MIN
@@ -90,7 +90,7 @@ def test_node_logs_once_that_a_peer_has_another_level(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     cluster = Cluster()
-    directory = Directory(cluster.configuration, cluster[1].storage, lambda: own_hello("peer"))
+    directory = PeerDirectory(cluster.configuration, cluster[1].storage, lambda: own_hello("peer"))
     with caplog.at_level("INFO", "leaderlease.peers"):
         for start, level in enumerate((LEVEL, LEVEL_MIN, LEVEL_MIN, LEVEL), 1):
             directory.remember(Hello("peer", 1, 1, member="2", name="node-2", incarnation=start, level=level))

@@ -4,7 +4,6 @@ import json
 import os
 import socket
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,12 +11,12 @@ from typing import Any
 import pytest
 import yaml
 
+from leaderlease.cli.plugin.access import connect
+from leaderlease.cli.plugin.kubectl import Kubectl, Unavailable
+from leaderlease.cli.plugin.quorums import choose_quorum
 from leaderlease.errors import ConnectionFailed
-from leaderlease.plugin.access import connect
-from leaderlease.plugin.kubectl import Kubectl, Unavailable
-from leaderlease.plugin.quorums import choose_quorum
 from support.apiserver import ApiServer, binary
-from support.commands import Cli, Ran
+from support.commands import PLUGIN, Cli, Ran
 from support.prerequisites import require
 from support.refusals import raises, refused
 
@@ -40,7 +39,7 @@ def kubeconfig(api: ApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
 @pytest.fixture
 def plugin(kubeconfig: Path) -> Cli:
     def run(*arguments: str) -> Ran:
-        done = subprocess.run([sys.executable, "-m", "leaderlease.plugin", *arguments], capture_output=True, text=True)
+        done = subprocess.run([PLUGIN, *arguments], capture_output=True, text=True)
         return Ran(done.returncode, done.stdout, done.stderr)
 
     return run
@@ -149,7 +148,7 @@ def test_prompt_of_a_credential_plugin_is_shown_while_kubectl_waits(kubeconfig: 
     login["args"] = ["-c", f"[ -p {fifo} ] || exit 1; {{ {script}; }} < {fifo}"]
     body["users"][0]["user"] = {"exec": login}
     kubeconfig.write_text(yaml.safe_dump(body))
-    with subprocess.Popen([sys.executable, "-m", "leaderlease.plugin", "status"], stderr=subprocess.PIPE) as process:
+    with subprocess.Popen([PLUGIN, "status"], stderr=subprocess.PIPE) as process:
         assert process.stderr is not None
         with fifo.open("w"):
             assert process.stderr.readline() == b"open the login page\n"

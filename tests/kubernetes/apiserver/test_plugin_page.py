@@ -7,7 +7,6 @@ import json
 import os
 import shlex
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,6 +15,7 @@ import pytest
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer, binary
+from support.commands import PLUGIN
 from support.mirror import GROUP, QUORUM, World, announce
 from support.operators import Replica
 from support.prerequisites import require
@@ -23,7 +23,6 @@ from support.seals import MERGE
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S, until
 
-PLUGIN = (sys.executable, "-m", "leaderlease.plugin")
 KUBECTL = """#!/bin/sh
 case "$*" in
 {forwards}
@@ -63,7 +62,7 @@ def page(world: World, quorum: LocalQuorum, tmp_path: Path) -> Iterator[Ui]:
     access = {"namespace": world.namespace, "statefulSet": "node", "podSelector": "app=node", "port": 7400}
     access["audience"] = "leaderlease"
     world.api.request("PATCH", f"{GROUP}/leaderquorums/{QUORUM}/status", {"status": {"access": access}}, content=MERGE)
-    with Ui(tmp_path, [], "-n", world.namespace, program=PLUGIN) as made:
+    with Ui(tmp_path, [], "-n", world.namespace, program=(PLUGIN,)) as made:
         yield made
 
 
@@ -109,7 +108,7 @@ def test_status_that_has_outlived_an_uninstallation_names_no_leader(
     operator.process.wait()
     world.api.request("DELETE", f"{GROUP}/leaderquorums/{QUORUM}")
 
-    ran = subprocess.run([*PLUGIN, "why", name, "-o", "json"], capture_output=True, text=True, timeout=PATIENCE_S)
+    ran = subprocess.run([PLUGIN, "why", name, "-o", "json"], capture_output=True, text=True, timeout=PATIENCE_S)
     answer = json.loads(ran.stdout)
     assert (ran.returncode, answer["reason"], answer["holder"]) == (69, "QuorumNotFound", None)
     subprocess.run(shlex.split(answer["command"]), check=True, timeout=PATIENCE_S)

@@ -22,14 +22,15 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.cli.connection import Connection
+from leaderlease.cli.plugin import commands
+from leaderlease.cli.plugin.kubectl import Kubectl
+from leaderlease.cli.plugin.why import explain_in_cluster
 from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.kube.lease_status import lease_status
 from leaderlease.controller.leases.facts import cause_in
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.plugin import commands
-from leaderlease.plugin.kubectl import Kubectl
-from leaderlease.plugin.why import explain_in_cluster
 from support.apiserver import TABLE, binary
+from support.commands import PLUGIN
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, lease_path
 from support.mirror import GROUP, World
 from support.operators import Replica
@@ -107,7 +108,7 @@ class Readers:
 
         kubectl = Kubectl(kubeconfig=str(self.app.api.kubeconfig))
         administrators = msgspec.to_builtins(asyncio.run(explain_in_cluster(kubectl, self.app.name, connect)))
-        command = [sys.executable, "-m", "leaderlease.plugin", "why", self.app.name, f"--kubeconfig={self.tenant}"]
+        command = [PLUGIN, "why", self.app.name, f"--kubeconfig={self.tenant}"]
         ran = subprocess.run([*command, "-o", "json"], capture_output=True, text=True)
         tenants = json.loads(ran.stdout)
         assert ran.returncode == (0 if tenants["reason"] in ("Held", "Healthy") else 77), tenants
@@ -287,7 +288,7 @@ def test_set_of_shards_is_explained_with_and_without_the_nodes(readers: Readers,
     world, name = readers.app.world, readers.app.name
 
     def plugin(*words: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "leaderlease.plugin", f"--kubeconfig={readers.tenant}", *words]
+        command = [PLUGIN, f"--kubeconfig={readers.tenant}", *words]
         return subprocess.run(command, capture_output=True, text=True)
 
     world.apply(shards=1, leaseDuration="10m")

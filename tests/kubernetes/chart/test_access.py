@@ -10,8 +10,8 @@ import yaml
 import leaderlease
 from chart.test_certificates import Site, running
 from chart.test_render import pods
-from leaderlease.plugin.quorums import Access
-from leaderlease.plugin.trust import account_name
+from leaderlease.cli.plugin.access_limits import account_name
+from leaderlease.cli.plugin.quorums import Access
 from support.apiserver import ApiServer
 from support.helm import NAMESPACE, VALUES, Helm, kubectl, pick, read
 from support.issuer import Authority

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from leaderlease.storage.proof import PROOF_MAX_S, PROOF_MIN_S, PROOF_S, heir_wait_s
+from leaderlease.node.storage.ownership import PROOF_MAX_S, PROOF_MIN_S, PROOF_S, takeover_wait_s
 from support.helm import CHART, ROOT, Helm, pick, read
 
 HELM_TIMEOUT_S = 300
@@ -24,14 +24,14 @@ def test_probes_and_rollout_deadline_allow_for_a_slow_start_after_power_loss(hel
     restarting = {node[probe]["httpGet"]["path"] for probe in ("livenessProbe", "startupProbe") if probe in node}
     assert restarting == {"/livez"}
     rollout = pick(objects, "Deployment", "-rollout")
-    assert rollout["spec"]["progressDeadlineSeconds"] > heir_wait_s(timeout_s) + START_S
+    assert rollout["spec"]["progressDeadlineSeconds"] > takeover_wait_s(timeout_s) + START_S
 
 
 def test_helm_timeouts_are_long_enough_for_a_node_to_start_after_power_loss() -> None:
-    assert heir_wait_s(PROOF_S) + START_S < HELM_TIMEOUT_S
+    assert takeover_wait_s(PROOF_S) + START_S < HELM_TIMEOUT_S
     minutes = re.search(r"helm upgrade .* --timeout (\d+)m", (ROOT / "docs" / "upgrade.md").read_text())
     assert minutes is not None
-    assert heir_wait_s(PROOF_MAX_S) + START_S < 60 * int(minutes[1])
+    assert takeover_wait_s(PROOF_MAX_S) + START_S < 60 * int(minutes[1])
 
 
 def test_chart_and_node_accept_the_same_range_of_disk_timeouts() -> None:

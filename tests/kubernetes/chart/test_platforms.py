@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from leaderlease.plugin.kubectl import Forbidden, Kubectl
-from leaderlease.plugin.why import explain_in_cluster
+from leaderlease.cli.plugin.kubectl import Forbidden, Kubectl
+from leaderlease.cli.plugin.why import explain_in_cluster
 from support.apiserver import ApiError, ApiServer
 from support.helm import VALUES, Helm, kubectl, pick, read
 from support.waiting import until

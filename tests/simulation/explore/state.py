@@ -5,7 +5,7 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import astuple, replace
 
-from leaderlease.node.engine.lease.state import Lease
+from leaderlease.node.engine.lease.state import LeaseState
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.proposer import Attempt
 from simulation.explore.values import DURATION, EPOCH, KEY, MEMBERS, QUORUM, STEP_MS
@@ -63,7 +63,7 @@ class Node(Struct, frozen=True):
     """One node's state for the lease.
 
     Attributes:
-        lease: The fields of the real ``Lease``.
+        lease: The fields of the real ``LeaseState``.
         heard: For each session, one plus the number of time steps since its last message was sent.
         arrived: For each session, the number of time steps since its last message arrived.
         asked: The sessions whose next message the node is waiting for.
@@ -74,7 +74,7 @@ class Node(Struct, frozen=True):
         looks: How many times the lease's wakeup timer has fired in this time step.
     """
 
-    lease: tuple[Any, ...] = astuple(Lease(KEY))
+    lease: tuple[Any, ...] = astuple(LeaseState(KEY))
     running: Running | None = None
     polls: tuple[Poll, ...] = ()
     heard: tuple[int, ...] = (0, 0, 0)
@@ -88,9 +88,9 @@ class Node(Struct, frozen=True):
     boot: int = 1
     looks: int = 0
 
-    def state(self) -> Lease:
-        """Rebuild the state machine's ``Lease`` object from the stored fields."""
-        return Lease(*self.lease)
+    def state(self) -> LeaseState:
+        """Rebuild the state machine's ``LeaseState`` object from the stored fields."""
+        return LeaseState(*self.lease)
 
 
 def freeze(attempt: Attempt) -> tuple[Any, ...]:
@@ -114,7 +114,7 @@ def rounded(at_ms: float) -> float:
     return NOW_MS + (at_ms - NOW_MS) // STEP_MS * STEP_MS if at_ms - NOW_MS >= STEP_MS else SOON_MS
 
 
-def with_times(lease: Lease, later_ms: int) -> Lease:
+def with_times(lease: LeaseState, later_ms: int) -> LeaseState:
     """Return the lease after ``later_ms`` have passed, with its times rounded."""
 
     def at(time_ms: float) -> float:

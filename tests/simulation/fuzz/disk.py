@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from leaderlease.errors import StorageError
+from leaderlease.node.storage import directory as storage_directory
+from leaderlease.node.storage.base import Boot, Identity, Loaded
+from leaderlease.node.storage.directory import DATABASE, wal_of
+from leaderlease.node.storage.inspect import inspect
 from leaderlease.paxos.acceptor import Ceiling, Record
-from leaderlease.storage import directory as storage_directory
-from leaderlease.storage.base import Boot, Identity, Loaded
-from leaderlease.storage.directory import DATABASE, wal_of
-from leaderlease.storage.inspect import inspect
 from simulation.fuzz.source import Source
 from support.disks import MEMBERS, Owner, configuration, record
 

@@ -3,9 +3,9 @@
 import json
 from functools import cache
 
+from leaderlease.base.parsing.names import parse_name
 from leaderlease.errors import ConfigError
 from leaderlease.node.web import Web
-from leaderlease.parsing.names import parse_name
 from simulation.fuzz.exchange import (
     TEMPLATES,
     World,

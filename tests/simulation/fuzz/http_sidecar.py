@@ -11,9 +11,9 @@ from urllib.parse import quote_plus
 import msgspec
 
 from leaderlease import connect
+from leaderlease.base.http.messages import Request, Response
+from leaderlease.base.http.server import BODY_BYTES_MAX, HEADER_BYTES_MAX, QUERY_FIELDS_MAX, Server, _Connection
 from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.http.messages import Request, Response
-from leaderlease.http.server import BODY_BYTES_MAX, HEADER_BYTES_MAX, QUERY_FIELDS_MAX, Server, _Connection
 from leaderlease.sidecar.agent import Sidecar
 from leaderlease.sidecar.config import SidecarConfig
 from simulation.fuzz.codec import changed

@@ -15,6 +15,11 @@ import click
 import msgspec
 import yaml
 
+from leaderlease.base.manifest.documents import split_documents
+from leaderlease.base.parsing.hosts import parse_address
+from leaderlease.base.parsing.names import parse_identities, parse_leases, parse_name, parse_term
+from leaderlease.base.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
+from leaderlease.base.parsing.values import parse_switch
 from leaderlease.cli import inject as injecting
 from leaderlease.cli import node as node_command
 from leaderlease.cli.sidecar import configure, sidecar
@@ -24,13 +29,8 @@ from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.kube.specs import declaration, lease_spec
 from leaderlease.controller.quorums.own_quorum import read_own_quorum
 from leaderlease.errors import ConfigError
-from leaderlease.manifest.documents import split_documents
 from leaderlease.node.config import check_config, parse_peers
 from leaderlease.node.engine.requests.auth import encode_keys
-from leaderlease.parsing.hosts import parse_address
-from leaderlease.parsing.names import parse_identities, parse_leases, parse_name, parse_term
-from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
-from leaderlease.parsing.values import parse_switch
 from leaderlease.pod.config import parse_listen
 from leaderlease.sidecar.config import parse_health_check
 from leaderlease.wire.session import Spec

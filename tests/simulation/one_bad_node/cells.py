@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import Any, NamedTuple
 
 from leaderlease import Client, LeaderLeaseError, Lease
-from leaderlease.node.peers import PING_PERIOD_S, SILENCE_MAX_S
+from leaderlease.node.connections.peers import PING_PERIOD_S, SILENCE_MAX_S
 from leaderlease.paxos.messages import Accept, Release, StepDown
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.members import Endpoints

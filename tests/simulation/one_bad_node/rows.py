@@ -7,12 +7,12 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from leaderlease import Client, Denied, Lease, LeaseRefused, NotHolder, elect
-from leaderlease.client.core.periods import Period
+from leaderlease.client.core.job_decisions import Period
 from leaderlease.client.core.ticks import Length
-from leaderlease.client.periods import Job, JobCall
+from leaderlease.client.jobs.job_call import Job, JobCall
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.wire.session import Transition
-from leaderlease.wire.session.periods import NO_STEP, SUCCEEDED
+from leaderlease.wire.session.job_records import NO_STEP, SUCCEEDED
 from simulation.one_bad_node.cells import CALLER, Play, Scene, brief
 from support.durations import LONG_LEASE
 from support.jobs import START_S

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.client.blocking.ticket import Ticket
+from leaderlease.client.blocking.interrupted_requests import Ticket
 from leaderlease.paxos.messages import Accept
 from leaderlease.wire.session import Granted
 from simulation.sets.machines import Machines

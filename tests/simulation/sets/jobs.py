@@ -10,14 +10,14 @@ from typing import NamedTuple
 import pytest
 
 from leaderlease import Client, ConfigError, LeaderLeaseError, Lease
-from leaderlease.client import periods
-from leaderlease.client.core.periods import Period
+from leaderlease.client.core.job_decisions import Period
 from leaderlease.client.core.ticks import Length
-from leaderlease.client.periods import Job, JobCall
+from leaderlease.client.jobs import job_call
+from leaderlease.client.jobs.job_call import Job, JobCall
 from leaderlease.client.queries import raise_record, read_record
-from leaderlease.node.engine.requests.periods import PERIOD, record_of
+from leaderlease.node.engine.requests.job_records import PERIOD, record_of
 from leaderlease.paxos.acceptor import Record
-from leaderlease.wire.session.periods import FAILED, NO_STEP, SUCCEEDED, JobRecord
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from simulation.sets.ledger import Ledger, Rank
 from simulation.sets.machines import Machines
 from simulation.sets.referee import Referee
@@ -97,7 +97,7 @@ class JobWorld(Stage):
 
     async def run(self) -> Referee:
         with pytest.MonkeyPatch.context() as monkeypatch:
-            monkeypatch.setattr(periods, "raise_record", self._raise_record)
+            monkeypatch.setattr(job_call, "raise_record", self._raise_record)
             try:
                 return await super().run()
             finally:

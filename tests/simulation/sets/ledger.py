@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import Ballot
-from leaderlease.wire.session.periods import FAILED, NO_STEP, JobRecord
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, JobRecord
 from support.checkers.history import Violation
 
 Rank = tuple[int, int]

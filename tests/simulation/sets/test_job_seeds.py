@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from leaderlease import Lease
-from leaderlease.client.core.periods import Period
-from leaderlease.client.periods import JobCall
+from leaderlease.client.core.job_decisions import Period
+from leaderlease.client.jobs.job_call import JobCall
 from leaderlease.node.engine.grants.declarations import Declarations
-from leaderlease.node.engine.requests import periods
-from leaderlease.wire.session.periods import JobRecord
+from leaderlease.node.engine.requests import job_records
+from leaderlease.wire.session.job_records import JobRecord
 from simulation.sets import jobs
 from simulation.sets.jobs import run_seed
 from simulation.sets.new_seeds import events_of_new_seeds
@@ -52,7 +52,7 @@ def test_seed_of_jobs_repeats_its_run() -> None:
 def write_any_generation(
     declarations: Declarations, *given: Any, write: Any = Declarations.write, **named: Any
 ) -> None:
-    is_record = given[0].startswith(periods.PERIOD)
+    is_record = given[0].startswith(job_records.PERIOD)
     write(declarations, *(given[:3] if is_record else given), **named)
 
 
@@ -81,7 +81,7 @@ async def record_nothing(*given: Any, **named: Any) -> None:
 
 BROKEN: dict[str, tuple[Any, str, Any]] = {
     "chosen": (Declarations, "write", write_any_generation),
-    "answer": (periods, "is_final", lambda driver, reading: True),
+    "answer": (job_records, "is_final", lambda driver, reading: True),
     "final": (jobs, "Period", EndlessPeriod),
     "limit": (Period, "next_start", ignore_at_most_once),
     "lease": (Lease, "check", lambda lease: None),

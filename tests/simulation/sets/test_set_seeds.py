@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from leaderlease import Lease
-from leaderlease.client import balancer
 from leaderlease.client.core import balance
+from leaderlease.client.shards import balancer
 from leaderlease.node.engine.requests import declaring
 from simulation.sets.new_seeds import events_of_new_seeds
 from simulation.sets.world import run_seed

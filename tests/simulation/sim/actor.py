@@ -10,9 +10,9 @@ from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
 from leaderlease.client.core.session import SessionCore
+from leaderlease.client.transport.backup_connection import BackupConnection, DialSchedule
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.client.transport.failover import Contact, Dial, Failover, HangUp
-from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Routes
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.paxos.lease import Holder
@@ -130,7 +130,9 @@ class Actor:
         self.asked_at: dict[str, set[str]] = {}
         self.routes = _routes(nodes)
         # Every third client behaves as with TLS.
-        reserve = None if sum(name.encode()) % 3 else Reserve(self.routes, DialSchedule(), self.engine.random.random)
+        reserve = (
+            None if sum(name.encode()) % 3 else BackupConnection(self.routes, DialSchedule(), self.engine.random.random)
+        )
         self.failover = Failover(self.core, self.routes, self.routes.own[0], self.engine.random.random, reserve)
         self._timer: Timer | None = None
         self._flush_planned = False
@@ -224,7 +226,8 @@ class Actor:
         """Return whether this client neither wants, holds nor releases a lease with this nonce, or did when it died."""
         core = self.core
         return (
-            nonce not in {*core.campaigns.by_nonce, *core.exchange._releases} and nonce not in core.exchange.leftovers
+            nonce not in {*core.campaigns.by_nonce, *core.exchange._releases}
+            and nonce not in core.exchange.release_retries
         )
 
     def die(self, how: str) -> None:

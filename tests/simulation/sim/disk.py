@@ -1,6 +1,6 @@
 """Simulated storage: the rows of the production database, on a disk that can fail.
 
-- Production code (``storage/rows.py``) encodes and checksums every row, and decodes all rows on each start. No
+- Production code (``node/storage/rows.py``) encodes and checksums every row, and decodes all rows on each start. No
   in-memory object survives a restart.
 - Transactions are atomic, as SQLite guarantees. Its log is read by ``storage/wal.py``, which has its own tests. A torn
   transaction is one of the simulated kinds of damage.
@@ -13,10 +13,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from leaderlease.errors import CorruptRecord
-from leaderlease.paxos.acceptor import Ceiling, Record
-from leaderlease.paxos.membership import Configuration
-from leaderlease.storage.base import Boot
-from leaderlease.storage.rows import (
+from leaderlease.node.storage.base import Boot
+from leaderlease.node.storage.rows import (
     CEILING,
     CONFIGURATION,
     MEMBER,
@@ -28,6 +26,8 @@ from leaderlease.storage.rows import (
     Self,
     read_contents,
 )
+from leaderlease.paxos.acceptor import Ceiling, Record
+from leaderlease.paxos.membership import Configuration
 from simulation.sim.engine import Engine, Process
 from support.memory import BATCH_MAX, Body, MemoryDisk, MemoryStorage, removal
 

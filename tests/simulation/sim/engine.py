@@ -108,7 +108,7 @@ class Process:
 
 
 class Loop:
-    """The subset of the event loop interface that ``node/connection.py`` uses."""
+    """The subset of the event loop interface that ``node/connections/connection.py`` uses."""
 
     def __init__(self, engine: Engine, process: Process) -> None:
         self._engine = engine

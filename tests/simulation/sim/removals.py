@@ -8,7 +8,7 @@ import pytest
 
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.campaigns import Campaigns
-from leaderlease.client.core.leftovers import Leftovers
+from leaderlease.client.core.release_retries import ReleaseRetries
 from leaderlease.node.engine.grants.releases import Releases
 from leaderlease.node.engine.lease import releases
 from leaderlease.node.engine.requests.queries import Queries
@@ -25,7 +25,7 @@ class Edit(NamedTuple):
     new: str
 
 
-NO_LEFTOVERS = Edit(Leftovers, "add", "self._pause(name, nonce, PAUSE_FIRST_MS, now)", "pass")
+NO_LEFTOVERS = Edit(ReleaseRetries, "add", "self._pause(name, nonce, PAUSE_FIRST_MS, now)", "pass")
 REMOVALS = {
     "a view keeps a holder that was never chosen": [
         Edit(ChosenValues, "record", "self.replace(name, ballot, value)", "pass"),

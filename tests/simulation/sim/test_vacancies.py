@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.node.engine.members.catchup import CatchUp
-from leaderlease.paxos import partial, unloaded
+from leaderlease.paxos import partial_table, unloaded
 from leaderlease.paxos.copies import Copy
 from simulation.sim import convergence
 from simulation.sim.plan import SHELVING_FROM, make_plan, plan_of_vacancies
@@ -54,8 +54,10 @@ def test_vacant_leases_on_disk_survive_all_kinds_of_faults() -> None:
 
 @pytest.mark.slow
 def test_checker_detects_a_promise_that_is_not_written_with_its_lease(monkeypatch: pytest.MonkeyPatch) -> None:
-    record_of = partial._record_of
-    monkeypatch.setattr(partial, "_record_of", lambda key, one: replace(record_of(key, one), promised=one.accepted))
+    record_of = partial_table._record_of
+    monkeypatch.setattr(
+        partial_table, "_record_of", lambda key, one: replace(record_of(key, one), promised=one.accepted)
+    )
     assert any("had promised" in result.violation for result in _runs("move"))
 
 

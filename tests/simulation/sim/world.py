@@ -18,9 +18,9 @@ from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
 from leaderlease.client.core.requests import Request
 from leaderlease.errors import CorruptRecord
 from leaderlease.node.engine.lease.step import RECHECK_MS
+from leaderlease.node.storage.base import Boot
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.paxos.membership import Member
-from leaderlease.storage.base import Boot
 from leaderlease.wire import session as wire
 from simulation.sim.actor import Actor
 from simulation.sim.ambushes import Ambushes

@@ -11,9 +11,9 @@ from leaderlease.controller.quorums.record import Record as StoredRecord
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle.carried import Carried
 from leaderlease.node.lifecycle.facts import Disk, Facts
+from leaderlease.node.storage.base import Boot
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.register import Record
-from leaderlease.storage.base import Boot
 from leaderlease.wire.standing import NO_ERA, VOTING
 
 HOSTS: Final = "abcde"

@@ -6,9 +6,9 @@ import sqlite3
 import time
 from typing import Any
 
-from leaderlease.storage.proof import HEARTBEAT_S
-from leaderlease.storage.stalls import Stalls
-from leaderlease.storage.writer import Writer
+from leaderlease.node.storage.ownership import HEARTBEAT_S
+from leaderlease.node.storage.stalls import Stalls
+from leaderlease.node.storage.writer import Writer
 
 WRITE_S = 0.002
 

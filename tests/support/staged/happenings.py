@@ -8,7 +8,7 @@ from functools import partial
 
 from leaderlease import Client, Lease
 from leaderlease.client.core.ticks import Length
-from leaderlease.client.periods import Job, JobCall
+from leaderlease.client.jobs.job_call import Job, JobCall
 from support.staged.shop import ENDPOINTS, KEYS, NAMESPACE, NODES, SHARD_COUNT, Shop
 
 EXPORTS = "exports"

@@ -21,11 +21,11 @@ from typing import Any
 import aiohappyeyeballs
 import pytest
 
-from leaderlease.background import blocking_call
-from leaderlease.background.worker import Worker
-from leaderlease.net import dns
-from leaderlease.node import listeners
-from leaderlease.node.tls_stream import TlsStream
+from leaderlease.base.background import blocking_call
+from leaderlease.base.background.worker import Worker
+from leaderlease.base.net import dns
+from leaderlease.node.connections import listeners
+from leaderlease.node.connections.tls_stream import TlsStream
 from leaderlease.sidecar import agent
 from support.virtual_time import START_S, TURN_S
 

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from leaderlease.cli import root
 from leaderlease.cli.connection import Connection
-from leaderlease.cli.ui import PORT_DEFAULT
+from leaderlease.cli.ui.command import PORT_DEFAULT
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, Json
 from leaderlease.errors import LeaderLeaseError
 from support.staged.shop import ENDPOINTS, NAMESPACE, Shop

@@ -34,10 +34,10 @@ from leaderlease.controller.wiring import Replica
 from leaderlease.errors import DiskFailed
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
+from leaderlease.node.storage import sqlite
 from leaderlease.node.web import Web
 from leaderlease.sidecar.agent import Sidecar
 from leaderlease.sidecar.config import SidecarConfig
-from leaderlease.storage import sqlite
 from support.certificates import issue_files
 from support.nodes import CLUSTER
 from support.staged.api import ApiServer

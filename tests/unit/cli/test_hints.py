@@ -5,9 +5,9 @@ import re
 import click
 import pytest
 
+from leaderlease.base.net.reasons import REFUSED
 from leaderlease.cli import COMMANDS, hints, main, root
-from leaderlease.net.reasons import REFUSED
-from leaderlease.plugin import commands as plugin
+from leaderlease.cli.plugin import commands as plugin
 from support.commands import Cli
 from support.refusals import names, refused
 

@@ -8,7 +8,7 @@ import pytest
 import trustme
 import yaml
 
-from leaderlease.manifest.documents import load
+from leaderlease.base.manifest.documents import load
 from support.commands import Cli
 from support.pods import flags, make
 from support.refusals import names, refused

@@ -10,7 +10,7 @@ import pytest
 import trustme
 import yaml
 
-from leaderlease.manifest.documents import load
+from leaderlease.base.manifest.documents import load
 from support.commands import Cli, Ran
 from support.refusals import names, refused
 

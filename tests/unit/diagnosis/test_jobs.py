@@ -9,7 +9,7 @@ from leaderlease.diagnosis.explanation import Explanation, Job
 from leaderlease.diagnosis.facts import LeaseFacts, PodFacts
 from leaderlease.diagnosis.jobs import job_from
 from leaderlease.wire.session import Spec
-from leaderlease.wire.session.periods import FAILED, SUCCEEDED, JobRecord
+from leaderlease.wire.session.job_records import FAILED, SUCCEEDED, JobRecord
 from support.refusals import names
 from unit.diagnosis.test_explain import HELD, VACANT, explained, pod
 

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from leaderlease.cli import root
-from leaderlease.plugin.commands import root as plugin
+from leaderlease.cli.plugin.commands import root as plugin
 
 ROOT = Path(__file__).parents[3]
 DOCS = ROOT / "docs"

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from leaderlease.background.worker import Worker
+from leaderlease.base.background.worker import Worker
 from leaderlease.client.core.clock import Instant
 from leaderlease.errors import ConfigError
 from leaderlease.pod import state_dir

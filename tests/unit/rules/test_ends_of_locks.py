@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.core.settling import LEASE_MAX_MS
+from leaderlease.node.engine.core.conclusive_reads import LEASE_MAX_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Accept, Chosen, CopyPage, Prepare, SyncPage
 from leaderlease.wire import session as wire

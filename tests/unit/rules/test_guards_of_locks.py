@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.core.settling import LEASE_MAX_MS
+from leaderlease.node.engine.core.conclusive_reads import LEASE_MAX_MS
 from leaderlease.node.engine.lease.events import ReleaseQueued
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.paxos.messages import (

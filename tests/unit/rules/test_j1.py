@@ -5,12 +5,12 @@ from collections.abc import Callable
 import pytest
 
 from leaderlease.client.queries import raise_record, read_record
-from leaderlease.node.engine.core.settling import CHOSEN_MAX_MS
+from leaderlease.node.engine.core.conclusive_reads import CHOSEN_MAX_MS
 from leaderlease.node.engine.grants.declarations import WRITE_MAX_MS
-from leaderlease.node.engine.requests.periods import PERIOD
+from leaderlease.node.engine.requests.job_records import PERIOD
 from leaderlease.paxos.messages import Accept, Accepted, Peeked, Prepare, SyncPage
 from leaderlease.wire import session as wire
-from leaderlease.wire.session.periods import FAILED, NO_STEP, SUCCEEDED, JobRecord
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from support.eras import recover
 from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Cluster, declare, holding, of_kind

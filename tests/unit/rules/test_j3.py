@@ -6,7 +6,7 @@ from concurrent.futures import thread
 
 import pytest
 
-from leaderlease.client.blocking.job_run import Checks, Ending, Run, judge
+from leaderlease.client.jobs.run import Checks, Ending, Run, judge
 from leaderlease.errors import LeaseLost
 from leaderlease.run.results import interruption
 

@@ -6,11 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.errors import CauseCode
-from leaderlease.node.engine.requests import periods
+from leaderlease.node.engine.requests import job_records
 from leaderlease.node.engine.requests.auth import ADMIN, Principal
-from leaderlease.node.engine.requests.periods import AHEAD_MAX_S
+from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
 from leaderlease.wire import session as wire
-from leaderlease.wire.session.periods import FAILED, NO_STEP, SUCCEEDED, JobRecord
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from support.core import ALICE
 from support.jobs import START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Cluster, between, declare, nowhere
@@ -174,7 +174,7 @@ def test_j4_set_has_at_most_1000_records_and_those_continue() -> None:
 
 
 def test_j4_undeclared_leases_share_one_limit_and_a_declared_one_is_exempt(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(periods, "JOBS_MAX", FEW)
+    monkeypatch.setattr(job_records, "JOBS_MAX", FEW)
     cluster = Cluster()
     fill(cluster, "bank/job-", FEW)
     refused(ask(cluster, 1), "refused", (NAME, "declare"))
@@ -183,7 +183,7 @@ def test_j4_undeclared_leases_share_one_limit_and_a_declared_one_is_exempt(monke
 
 
 def test_j4_records_count_only_against_their_own_declaration(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(periods, "JOBS_MAX", FEW)
+    monkeypatch.setattr(job_records, "JOBS_MAX", FEW)
     cluster = Cluster()
     for name, spec in ((NAME, KEYS), (f"{NAME}s", KEYS), (f"{NAME}-2", SINGLE)):
         cluster[1].client().tell(wire.DeclareRequest(1, name, spec))

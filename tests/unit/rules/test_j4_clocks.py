@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from leaderlease import LeaderLeaseError
 from leaderlease.client.queries import raise_record, read_record
-from leaderlease.node.engine.requests.periods import AHEAD_MAX_S
+from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
 from leaderlease.node.engine.requests.wall_clocks import ANSWER_MAX_MS, STARTING_MS, wrong_clocks
 from leaderlease.paxos.messages import Peeked, Ping, Pong, Prepare
 from leaderlease.wire import session as wire
-from leaderlease.wire.session.periods import NO_STEP, SUCCEEDED, JobRecord
+from leaderlease.wire.session.job_records import NO_STEP, SUCCEEDED, JobRecord
 from support.core import ALICE
 from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Client, Cluster, of_kind

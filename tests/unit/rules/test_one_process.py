@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.storage.proof import PROOF_MIN_S, PROOF_S, Proof, heir_wait_s
+from leaderlease.node.storage.ownership import PROOF_MIN_S, PROOF_S, OwnershipProof, takeover_wait_s
 from leaderlease.wire import session as wire
 from support.core import BOB
 from support.nodes import Client, Cluster, Node, holding
@@ -25,7 +25,7 @@ class TwoLives:
 
     def __init__(self, cluster: Cluster, *, is_kept: bool, timeout_s: float) -> None:
         self._cluster, self._is_kept = cluster, is_kept
-        self._proof = Proof(lambda: (cluster.now_ms * 1_000_000,), timeout_s=timeout_s)
+        self._proof = OwnershipProof(lambda: (cluster.now_ms * 1_000_000,), timeout_s=timeout_s)
         self._old = cluster[3]
         self._old.disk.is_locked = False  # the file lock stays with the old mount
         self._old.storage._schedule = lambda flush: None  # its writes hang
@@ -76,7 +76,7 @@ def test_r9_member_cannot_vote_twice_when_its_volume_moves_to_another_machine(is
     sent_ms: dict[int, int] = {}
     while not bob.got(wire.Granted):
         assert cluster.now_ms < taken_ms + 60_000, "Bob was never granted the lease"
-        if lives.new is None and cluster.now_ms >= taken_ms + (heir_wait_s(timeout_s) * 1_000 if is_kept else 0):
+        if lives.new is None and cluster.now_ms >= taken_ms + (takeover_wait_s(timeout_s) * 1_000 if is_kept else 0):
             lives.begin()
             cluster.run()
             bob.acquire(BOB, duration_ms=DURATION_MS)

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from leaderlease.errors import CorruptRecord, RemoteProtocolError, StorageError
+from leaderlease.node.storage.directory import DATABASE
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import MEMBER_KEY
 from leaderlease.paxos.messages import Accept, Accepted, Peek, Peeked, Ping, Prepare, Promise
-from leaderlease.storage.directory import DATABASE
 from leaderlease.wire.codec import PEER
 from leaderlease.wire.session import Granted
 from support.core import ALICE, BOB, CHARLIE

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.http.messages import HttpError, Request, Stream
-from leaderlease.sidecar import agent, file, signs
+from leaderlease.base.http.messages import HttpError, Request, Stream
+from leaderlease.sidecar import agent, file, liveness
 from leaderlease.sidecar.api.leases import Api
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.lease import events
@@ -102,7 +102,7 @@ class Pod:
 async def _poll_in_virtual_time(_: object, look: Callable[[], Any]) -> Any:
     """Replace the thread that polls in real time, because virtual time stands still while a thread works."""
     while (news := look()) is None:  # noqa: ASYNC110
-        await asyncio.sleep(signs.POLL_S)
+        await asyncio.sleep(liveness.POLL_S)
     return news
 
 
@@ -110,7 +110,7 @@ async def _poll_in_virtual_time(_: object, look: Callable[[], Any]) -> Any:
 async def unstarted(virtual_time: VirtualTime, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> AsyncIterator[Pod]:
     monkeypatch.setattr(agent, "system_clock", lambda: (clock, 0))
     monkeypatch.setattr(agent, "Worker", lambda _: SlowDisk())
-    monkeypatch.setattr(signs, "poll", _poll_in_virtual_time)
+    monkeypatch.setattr(liveness, "poll", _poll_in_virtual_time)
     cluster = ServedCluster(virtual_time)
     await cluster.listen()
     made = Pod(cluster, await cluster.client("admin", endpoint("1")), tmp_path)

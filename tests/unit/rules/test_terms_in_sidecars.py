@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.http.messages import HttpError, Request
+from leaderlease.base.http.messages import HttpError, Request
 from leaderlease.sidecar import agent
 from leaderlease.sidecar.api.leases import Api
 from leaderlease.sidecar.config import SidecarConfig

@@ -4,11 +4,11 @@ import pytest
 
 from leaderlease.client.core.events import Failure
 from leaderlease.client.core.exchange import UNSEEN_RELEASES_MAX
-from leaderlease.client.core.leftovers import PAUSE_FIRST_MS, PAUSE_LAST_MS
+from leaderlease.client.core.release_retries import PAUSE_FIRST_MS, PAUSE_LAST_MS
 from leaderlease.client.core.requests import Watch
 from leaderlease.errors import OutcomeUnknown, RemoteProtocolError
+from leaderlease.node.engine.core.conclusive_reads import LEASE_MAX_MS
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
-from leaderlease.node.engine.core.settling import LEASE_MAX_MS
 from leaderlease.node.engine.lease.releases import PENDING_RELEASES_MAX
 from leaderlease.node.engine.views.corrections import CHECK_MS
 from leaderlease.paxos.lease import Holder

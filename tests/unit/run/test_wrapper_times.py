@@ -171,9 +171,9 @@ async def test_every_renewal_of_short_lease_reaches_watchdog(run: Run) -> None:
 async def test_watchdog_is_authorized_to_release_the_lease_only_while_the_wrapper_holds_it(run: Run) -> None:
     await run.start(releases_on_death=True, hold_s=2)
     nonce = run.quorum.lease(NAME).holder.nonce
-    assert run.orders[0] == ("will", NAME, nonce, 3, near(START_S * 1000 + 2_000))
+    assert run.orders[0] == ("release_details", NAME, nonce, 3, near(START_S * 1000 + 2_000))
     await run.report("exited 0")
-    assert (await run.task, run.orders[-1]) == (0, ("will",))
+    assert (await run.task, run.orders[-1]) == (0, ("release_details",))
 
 
 async def test_h23_wrapper_keeps_the_lease_until_the_deadline_if_deleting_the_status_file_hangs(

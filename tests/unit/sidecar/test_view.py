@@ -12,7 +12,7 @@ from typing import cast
 
 import pytest
 
-from leaderlease.background.worker import Worker
+from leaderlease.base.background.worker import Worker
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.lease import Grant, Keeper

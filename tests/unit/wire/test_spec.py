@@ -10,14 +10,14 @@ import yaml
 
 import leaderlease
 from leaderlease import blocking
-from leaderlease.bounds import DURATION_MAX_MS, DURATION_MIN_MS
+from leaderlease.base.bounds import DURATION_MAX_MS, DURATION_MIN_MS
+from leaderlease.base.parsing.times import format_duration
 from leaderlease.client.queries import normalize_spec
 from leaderlease.controller.kube.specs import declaration, lease_spec
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.fields import ChoiceField, Field, TimeField
-from leaderlease.parsing.times import format_duration
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, RENEW_DEADLINE, RETRY_PERIOD, Spec, check_spec
+from leaderlease.wire.spec_fields import ChoiceField, Field, TimeField
 from support.refusals import refused
 
 CRD = yaml.safe_load((Path(__file__).parents[3] / "manifests/crd/leaderleases.yaml").read_text())

@@ -20,7 +20,7 @@ class DemoFailed(LeaderLeaseError):
     """An expected step of the demo did not happen."""
 
 
-class Candidate:
+class CandidateProcess:
     """A candidate process in the demo.
 
     Attributes:
@@ -47,16 +47,16 @@ class Cast:
     """
 
     def __init__(self, folder: Path, lease: str, duration: str, endpoints: Sequence[str]) -> None:
-        self.candidates: dict[str, Candidate] = {}
+        self.candidates: dict[str, CandidateProcess] = {}
         self._folder = folder
         self._lease = lease
         self._duration = duration
         self._endpoints = list(endpoints)
-        self._events: asyncio.Queue[tuple[Candidate, Event]] = asyncio.Queue()
-        self._passed_over: list[tuple[Candidate, Event]] = []
+        self._events: asyncio.Queue[tuple[CandidateProcess, Event]] = asyncio.Queue()
+        self._passed_over: list[tuple[CandidateProcess, Event]] = []
         self._tasks: list[asyncio.Task[None]] = []
 
-    async def start(self, identity: str) -> Candidate:
+    async def start(self, identity: str) -> CandidateProcess:
         """Start a new candidate process with the given identity."""
         at = len(self.candidates) % len(self._endpoints)
         endpoints = self._endpoints[at:] + self._endpoints[:at]
@@ -70,11 +70,13 @@ class Cast:
                 start_new_session=True,
                 preexec_fn=die_with_parent(),
             )
-        candidate = self.candidates[identity] = Candidate(identity, process, endpoints[0])
+        candidate = self.candidates[identity] = CandidateProcess(identity, process, endpoints[0])
         self._tasks.append(asyncio.create_task(self._listen(candidate)))
         return candidate
 
-    async def expect(self, kind: str, timeout_s: float, candidate: Candidate | None = None) -> tuple[Candidate, Event]:
+    async def expect(
+        self, kind: str, timeout_s: float, candidate: CandidateProcess | None = None
+    ) -> tuple[CandidateProcess, Event]:
         """Wait for and return the next unread event of this kind, from ``candidate`` if given.
 
         Raises:
@@ -98,17 +100,17 @@ class Cast:
         except TimeoutError:
             raise DemoFailed(f"timed out after {timeout_s:g} s waiting for {who} to report {kind!r}") from None
 
-    async def ask(self, candidate: Candidate, command: str, answer: str, timeout_s: float) -> Event:
+    async def ask(self, candidate: CandidateProcess, command: str, answer: str, timeout_s: float) -> Event:
         """Send a command to a candidate and wait for its response. Raises the same errors as :meth:`expect`."""
         self.tell(candidate, command)
         return (await self.expect(answer, timeout_s, candidate))[1]
 
-    def tell(self, candidate: Candidate, command: str) -> None:
+    def tell(self, candidate: CandidateProcess, command: str) -> None:
         """Send a command to a candidate."""
         assert candidate.process.stdin is not None
         candidate.process.stdin.write(command.encode() + b"\n")
 
-    def kill(self, candidate: Candidate) -> None:
+    def kill(self, candidate: CandidateProcess) -> None:
         """Kill a candidate with SIGKILL, so that it has no chance to release its lease."""
         candidate.is_expected_to_end = True
         if candidate.process.returncode is None:
@@ -125,7 +127,7 @@ class Cast:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def _listen(self, candidate: Candidate) -> None:
+    async def _listen(self, candidate: CandidateProcess) -> None:
         assert candidate.process.stdout is not None
         decode = msgspec.json.Decoder(Event).decode
         async for line in candidate.process.stdout:
@@ -138,6 +140,6 @@ class Cast:
         text = f"its process exited with code {candidate.process.returncode}; {self._read_last_log_line(candidate)}"
         self._events.put_nowait((candidate, Event("ended", 0.0, text=text)))
 
-    def _read_last_log_line(self, candidate: Candidate) -> str:
+    def _read_last_log_line(self, candidate: CandidateProcess) -> str:
         lines = (self._folder / f"{candidate.identity}.log").read_text(errors="replace").splitlines()
         return lines[-1] if lines else "it wrote nothing to its log"

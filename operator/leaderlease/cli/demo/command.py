@@ -15,14 +15,14 @@ from typing import Final
 
 import click
 
-from leaderlease.cli.demo.candidates import Candidate, Cast, DemoFailed
+from leaderlease.base.parsing.times import parse_duration
+from leaderlease.base.parsing.values import refuse
+from leaderlease.cli.demo.candidates import CandidateProcess, Cast, DemoFailed
 from leaderlease.cli.terminal import Narrator
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.foreground import Stopped, run_until_stopped
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.parsing.times import parse_duration
-from leaderlease.parsing.values import refuse
 from leaderlease.wire.session import Transition
 
 LEASE: Final = "shop/billing"
@@ -83,7 +83,7 @@ class Story:
         self._cast = cast
         self._duration_s = duration_s
         self._client: Client
-        self._leader: Candidate
+        self._leader: CandidateProcess
         self._term = 0
         self._told: list[tuple[int, str]] = []
         self._seen: list[Transition] = []
@@ -232,7 +232,7 @@ class Story:
         except LeaderLeaseError as error:
             raise DemoFailed(f"step {self._step} ({title.lower()}) failed: {error}") from error
 
-    def _record_leader(self, leader: Candidate, term: int) -> None:
+    def _record_leader(self, leader: CandidateProcess, term: int) -> None:
         _check(term > self._term, f"{leader.identity} was elected with term {term} after term {self._term}")
         self._leader = leader
         self._term = term
@@ -245,13 +245,13 @@ class Story:
             _check(not await self._client.verify(LEASE, old_term), f"term {old_term} is still accepted")
             self._say.done(f"a majority says: term {self._term} is current, term {old_term} is [b]refused[/b]")
 
-    async def _wait_until_queued(self, candidates: list[Candidate]) -> None:
+    async def _wait_until_queued(self, candidates: list[CandidateProcess]) -> None:
         """Wait until these candidates have requested the lease, so that they are queued when the leader is killed."""
         async with _limit("a candidate did not request the lease"):
             for candidate in candidates:
                 await candidate.has_asked.wait()
 
-    async def _show_running_out(self, until: asyncio.Task[object], dead: Candidate) -> None:
+    async def _show_running_out(self, until: asyncio.Task[object], dead: CandidateProcess) -> None:
         with self._say.bar() as bar:
             while not until.done():
                 info = await self._client.get(LEASE)

@@ -6,9 +6,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from leaderlease.background.greenlets import new_event_loop, run_apart, wait_for_ending_threads
-from leaderlease.background.relay import log_later
-from leaderlease.background.threads import call_on_loop
+from leaderlease.base.background.greenlets import new_event_loop, run_apart, wait_for_ending_threads
+from leaderlease.base.background.log_relay import log_later
+from leaderlease.base.background.threads import call_on_loop
 
 STOP_TIMEOUT_S: Final = 5.0
 """How long ``stop`` waits for the thread to exit. As a daemon, that thread never blocks process exit."""

@@ -6,7 +6,8 @@ import logging
 import threading
 from collections.abc import Callable
 
-from leaderlease.background.greenlets import start_thread
+from leaderlease.base.background.greenlets import start_thread
+from leaderlease.base.log_fields import about
 from leaderlease.client import callbacks
 from leaderlease.client.blocking.bridge import Bridge
 from leaderlease.client.blocking.call import SIGNAL_CHECK_S, Call
@@ -14,7 +15,6 @@ from leaderlease.client.blocking.lease import Lease, Mirror
 from leaderlease.client.interruption import Interruption
 from leaderlease.client.lease import Grant
 from leaderlease.client.lease import Lease as AsyncLease
-from leaderlease.log_fields import about
 
 logger = logging.getLogger("leaderlease.lease")
 

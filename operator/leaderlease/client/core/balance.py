@@ -9,8 +9,8 @@ import random
 from collections.abc import Container, Iterable, Mapping
 from typing import Final, NamedTuple
 
+from leaderlease.base.parsing.names import split_part
 from leaderlease.conventions.sets import SEATS_MAX, seat_of, shard_of, share_of
-from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import LeaseInfo
 
 ANSWER_MS: Final = 700

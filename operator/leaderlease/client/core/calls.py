@@ -15,9 +15,9 @@ Sending slow calls to a second node would double the load, and cancelling the se
 import math
 from typing import Any, Final
 
+from leaderlease.base.net.reasons import NO_MAJORITY
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.core.keepalive import KeepAlives
-from leaderlease.net.reasons import NO_MAJORITY
 
 PATIENCE_MIN_MS: Final = 100
 PATIENCE_MAX_MS: Final = 700
@@ -135,8 +135,8 @@ class Calls:
     def doubt_ms(self, now: Instant, *, timeout_ms: float, is_holder: bool) -> float:
         """Return the milliseconds until the session should look for a better node.
 
-        A holder without calls leaves that to ``Trust``, because a stalled disk does not stop renewals. ``timeout_ms``
-        is how long the shortest lease of the session can wait for an answer.
+        A holder without calls leaves that to ``RenewalHealth``, because a stalled disk does not stop renewals.
+        ``timeout_ms`` is how long the shortest lease of the session can wait for an answer.
         """
         if not self.may_move:
             return math.inf

@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from leaderlease.backoff import doubled, jittered
+from leaderlease.base.backoff import doubled, jittered
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.transport.routes import Route, Routes
 

@@ -5,11 +5,18 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from leaderlease.base.parsing import hosts
+from leaderlease.base.parsing.hosts import bracketed
+from leaderlease.base.parsing.values import (
+    LIST_ITEMS_MAX,
+    is_encodable,
+    refuse,
+    refuse_secret,
+    split_list,
+    split_phrases,
+)
 from leaderlease.client.transport import pod_directory
 from leaderlease.errors import ConfigError
-from leaderlease.parsing import hosts
-from leaderlease.parsing.hosts import bracketed
-from leaderlease.parsing.values import LIST_ITEMS_MAX, is_encodable, refuse, refuse_secret, split_list, split_phrases
 
 PORT_DEFAULT: Final = 7400
 ENDPOINTS_VARIABLE: Final = "LEADERLEASE_ENDPOINTS"

@@ -7,9 +7,9 @@ import os
 from pathlib import Path
 from typing import Final
 
+from leaderlease.base.parsing.files import read_text, shown_path
 from leaderlease.conventions import namespace
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_text, shown_path
 
 VARIABLE: Final = namespace.VARIABLE_POD_DIRECTORY
 CA: Final = "ca.crt"

@@ -21,16 +21,16 @@ import time
 from dataclasses import dataclass
 from typing import Final, Protocol
 
+from leaderlease.base.log_fields import about
 from leaderlease.client.core.calls import CHECK_PERIOD_MS
 from leaderlease.client.lease import Grant, Lease
-from leaderlease.controller.connections.news import News
+from leaderlease.controller.connections.change_signal import ChangeSignal
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.connections.reporter import Reporter
 from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.settings import OWN_LEASE, Settings
 from leaderlease.diagnosis.stalls import unrenewed_ms
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
-from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
 
 LEASE_DURATION_MS: Final = 8_000
@@ -80,7 +80,7 @@ class Leadership:
         self._lease: Lease | None = None
         self.name = f"{self.settings.namespace}/{OWN_LEASE}"
         self._is_announced = False
-        self.news = News()
+        self.change_signal = ChangeSignal()
         self._reading = asyncio.Lock()
         self._read_s = self._returned_s = -math.inf
         self._unrenewed_ms = self._logged_term = 0
@@ -157,7 +157,7 @@ class Leadership:
     async def run(self) -> None:
         """Compete for the operator's lease until cancelled, then release the lease if it is held."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.reporter.run(self._is_blind, self.news))
+            group.create_task(self.reporter.run(self._is_blind, self.change_signal))
             group.create_task(self._announce_write_access())
             group.create_task(self._campaign())
             group.create_task(self._keep_declared())
@@ -169,7 +169,7 @@ class Leadership:
             if self._is_announced and not was_announced:
                 self.listener.on_leadership_changed()
             is_settled = self._is_blind() is False and self._is_announced == self.is_held
-            await (self.news.wait() if is_settled else asyncio.sleep(PERIOD_S))
+            await (self.change_signal.wait() if is_settled else asyncio.sleep(PERIOD_S))
 
     async def _campaign(self) -> None:
         try:

@@ -22,11 +22,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.log_fields import about
 from leaderlease.client.sdk import Client
 from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition
 from leaderlease.controller.connections.unconfirmed import UnconfirmedChange, again_in_s, resolve, with_expiry
 from leaderlease.errors import ConfigError, LeaderLeaseError, QuorumUnavailable
-from leaderlease.log_fields import about
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo, Transition
 

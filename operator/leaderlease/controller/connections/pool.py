@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from leaderlease.base.net.tls_reload import ClientTls
 from leaderlease.controller.connections.watcher import QuorumListener, QuorumWatcher
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.queue import Queue, QueueKey
@@ -14,7 +15,6 @@ from leaderlease.controller.kube.resource import LEADER_QUORUM, SOURCE
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.specs import is_of_another, quorum_spec
 from leaderlease.errors import ConfigError, LeaderLeaseError
-from leaderlease.net.tls_reload import ClientTls
 
 logger = logging.getLogger("leaderlease.operator")
 

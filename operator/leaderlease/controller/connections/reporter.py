@@ -28,8 +28,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.backoff import grown
-from leaderlease.controller.connections.news import News
+from leaderlease.base.backoff import grown
+from leaderlease.controller.connections.change_signal import ChangeSignal
 from leaderlease.controller.kube.apiserver import CONFLICT, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM, Json
@@ -135,7 +135,7 @@ class Reporter:
         # The cache may already know that another replica has taken over.
         return self._state.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
 
-    async def run(self, is_blind: Callable[[], bool | None], news: News) -> None:
+    async def run(self, is_blind: Callable[[], bool | None], change_signal: ChangeSignal) -> None:
         """Take part in choosing the operator replica that reports a quorum outage, until the task is cancelled.
 
         ``is_blind`` returns whether this replica is unable to reach a majority, or None if it has not tried yet.
@@ -145,7 +145,7 @@ class Reporter:
                 await self._step(is_blind=blind)
             is_annotated = self._read_annotation(self._cache.get(LEADER_QUORUM, "", self._quorum))
             has_majority = blind is False and is_blind() is False
-            await (news.wait() if has_majority and not is_annotated else asyncio.sleep(PERIOD_S))
+            await (change_signal.wait() if has_majority and not is_annotated else asyncio.sleep(PERIOD_S))
 
     def _read_annotation(self, body: Json | None) -> str:
         return str(((body or {}).get("metadata", {}).get("annotations") or {}).get(self._annotation, ""))

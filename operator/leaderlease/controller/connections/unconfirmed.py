@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.backoff import doubled
+from leaderlease.base.backoff import doubled
 from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition, end_term
 from leaderlease.wire.session import LeaseInfo, Transition
 

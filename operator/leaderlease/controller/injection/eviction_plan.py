@@ -18,11 +18,11 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.backoff import grown
+from leaderlease.base.backoff import grown
+from leaderlease.base.manifest.workloads import value_at
 from leaderlease.controller.injection.inject import VOLUME_STATE
 from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, controllers_of
-from leaderlease.manifest.workloads import value_at
 
 RECREATING: Final = frozenset(
     (("apps/v1", "ReplicaSet"), ("apps/v1", "StatefulSet"), ("apps/v1", "DaemonSet"), ("v1", "ReplicationController"))

@@ -1,6 +1,6 @@
 """Evicts pods that were created without a sidecar, so that their replacements get a sidecar from the webhook.
 
-The ``eviction_plan`` module selects the pod, and the ``rehearsal`` module uses a dry run to verify that the replacement
+The ``eviction_plan`` module selects the pod, and the ``dry_run`` module uses a dry run to verify that the replacement
 would get a sidecar. Only the active operator replica evicts pods, and it respects PodDisruptionBudgets.
 """
 
@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from leaderlease.controller.actions import Action, Evict
 from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.injection.dry_run import OF_ANOTHER, rehearse
 from leaderlease.controller.injection.eviction_plan import (
     Progress,
     evicted,
@@ -24,7 +25,6 @@ from leaderlease.controller.injection.eviction_plan import (
     was_injected,
     workload_of,
 )
-from leaderlease.controller.injection.rehearsal import OF_ANOTHER, rehearse
 from leaderlease.controller.injection.warnings import pod_event
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache

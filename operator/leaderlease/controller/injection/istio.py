@@ -4,10 +4,10 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.base.manifest.workloads import value_at
+from leaderlease.base.parsing.values import split_list
 from leaderlease.controller.kube.pods import MESH_PROXIES, containers_of
 from leaderlease.controller.kube.resource import Json
-from leaderlease.manifest.workloads import value_at
-from leaderlease.parsing.values import split_list
 
 PROXY: Final = "istio-proxy"
 REWRITTEN: Final = "/app-health/"

@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.base.manifest.workloads import value_at
+from leaderlease.base.parsing.hosts import PORT_MAX
 from leaderlease.controller.injection.istio import original_probe, rewritten_probes
 from leaderlease.controller.kube.pods import application_container, containers_of
 from leaderlease.controller.kube.resource import Json
-from leaderlease.manifest.workloads import value_at
-from leaderlease.parsing.hosts import PORT_MAX
 
 LEASE_PATHS: Final = ("/leader", "/v1/leases", "/v1/events")
 OTHER_PATHS: Final = ("/", "/livez", "/readyz", "/metrics")

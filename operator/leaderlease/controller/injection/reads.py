@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.base.log_fields import about
 from leaderlease.controller.injection.obstacles import Found, obstacle
 from leaderlease.controller.injection.parameters import Parameters
 from leaderlease.controller.injection.sizing import Policies
@@ -21,7 +22,6 @@ from leaderlease.controller.kube.specs import LeaseSpec, is_gone, lease_spec
 from leaderlease.controller.seals.lease_object import record_of
 from leaderlease.controller.seals.values import LeaseRecord
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
 
 LIMIT_RANGE: Final = Kind(name="LimitRange", group="", version="v1", plural="limitranges")

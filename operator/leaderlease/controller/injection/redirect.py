@@ -17,14 +17,14 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
+from leaderlease.base.manifest.workloads import BadField
+from leaderlease.controller.injection.error_fields import annotation_path, container_path, located
 from leaderlease.controller.injection.istio import outside_mesh
-from leaderlease.controller.injection.places import annotation_path, container_path, located
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.kube.pods import application_container, containers_of
 from leaderlease.controller.kube.resource import GROUP, SIDECAR, Json
 from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT, VARIABLE_HOST, VARIABLE_PORT
 from leaderlease.errors import ConfigError
-from leaderlease.manifest.workloads import BadField
 
 LOOPBACK: Final = "127.0.0.1"
 VOLUME_TOKEN: Final = "leaderlease-api-access"

@@ -7,12 +7,12 @@ are proof too, but a pod's spec does not show them, so these are only warnings.
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from leaderlease.base.manifest.workloads import value_at
+from leaderlease.base.parsing.times import format_duration
+from leaderlease.base.parsing.values import parse_switch
 from leaderlease.controller.injection.parameters import PREFIX, Parameters
 from leaderlease.controller.kube.pods import has_init_containers
 from leaderlease.controller.kube.resource import ANNOTATION_KEEP, Json
-from leaderlease.manifest.workloads import value_at
-from leaderlease.parsing.times import format_duration
-from leaderlease.parsing.values import parse_switch
 from leaderlease.wire.session import Spec
 
 SHORT_MS: Final = 5_000

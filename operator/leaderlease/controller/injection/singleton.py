@@ -7,7 +7,8 @@ import re
 from collections.abc import Iterator
 from typing import Final, NoReturn
 
-from leaderlease.controller.injection.places import container_path
+from leaderlease.base.manifest.workloads import BadField, list_at, value_at
+from leaderlease.controller.injection.error_fields import container_path
 from leaderlease.controller.injection.singleton_probes import KINDS, wrap_probes
 from leaderlease.controller.injection.sizing import MIB, quantity
 from leaderlease.controller.kube.pods import containers_of, lease_names, singleton_container
@@ -15,7 +16,6 @@ from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE, Json
 from leaderlease.conventions import singleton
 from leaderlease.conventions.singleton import DIRECTORY, MARKER
 from leaderlease.errors import ConfigError
-from leaderlease.manifest.workloads import BadField, list_at, value_at
 
 COPY: Final = "leaderlease-wrapper"
 """The name of the init container, and of the volume that it fills."""

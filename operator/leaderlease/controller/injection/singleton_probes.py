@@ -9,11 +9,11 @@ from urllib.parse import quote
 
 import msgspec
 
+from leaderlease.base.manifest.workloads import value_at
 from leaderlease.controller.kube.pods import PROBE_PERIOD_S
 from leaderlease.controller.kube.resource import Json
 from leaderlease.conventions import singleton
 from leaderlease.errors import ConfigError
-from leaderlease.manifest.workloads import value_at
 
 KINDS: Final = ("startupProbe", "livenessProbe", "readinessProbe")
 ACTIONS: Final = ("exec", "httpGet", "tcpSocket", "grpc")

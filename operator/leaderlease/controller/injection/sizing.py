@@ -20,11 +20,11 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.injection.places import ANNOTATIONS, annotation_path
+from leaderlease.base.manifest.workloads import BadField, value_at
+from leaderlease.controller.injection.error_fields import ANNOTATIONS, annotation_path
 from leaderlease.controller.kube.pods import containers_of
 from leaderlease.controller.kube.resource import GROUP, Json
 from leaderlease.controller.kube.specs import Requirement, Selector
-from leaderlease.manifest.workloads import BadField, value_at
 
 MIB: Final = 2**20
 NAMES: Final = ("cpu", "memory")

@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import islice, pairwise
 from typing import Final
 
-from leaderlease.controller.injection.places import container_path
+from leaderlease.base.manifest.workloads import BadField, list_at
+from leaderlease.controller.injection.error_fields import container_path
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.kube.pods import containers_of, lease_names, singleton_container
 from leaderlease.controller.kube.resource import ANNOTATION_SIDECAR, Json
 from leaderlease.conventions.singleton import MARKER
-from leaderlease.manifest.workloads import BadField, list_at
 
 PROGRAM: Final = "leaderlease"
 SHELLS: Final = frozenset({"sh", "ash", "bash", "dash", "zsh"})

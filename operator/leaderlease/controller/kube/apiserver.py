@@ -24,12 +24,12 @@ import yaml
 from kubernetes.aio import client, config
 from kubernetes.aio.client.rest import RESTClientObject
 
-from leaderlease.background.blocking_call import BlockingCall
+from leaderlease.base.background.blocking_call import BlockingCall
+from leaderlease.base.parsing.files import shown_path
+from leaderlease.base.parsing.hosts import without_credentials
 from leaderlease.controller.kube.proxy import proxy_for
 from leaderlease.controller.kube.resource import MANAGER, POD, Json, Kind
 from leaderlease.errors import ConfigError, LeaderLeaseError, conceal
-from leaderlease.parsing.files import shown_path
-from leaderlease.parsing.hosts import without_credentials
 from leaderlease.version import __version__
 
 TIMEOUT_S: Final = 15.0

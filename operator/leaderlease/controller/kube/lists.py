@@ -19,7 +19,8 @@ from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from leaderlease.backoff import doubled
+from leaderlease.base.backoff import doubled
+from leaderlease.base.log_fields import about
 from leaderlease.controller.kube.apiserver import FORBIDDEN, NOT_FOUND, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import WATCHED, Cache
 from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType, Reason
@@ -36,7 +37,6 @@ from leaderlease.controller.kube.resource import (
     lease_named,
 )
 from leaderlease.controller.kube.settings import Settings
-from leaderlease.log_fields import about
 
 RETRY_S: Final = 1.0
 """The delay between list retries, and between probes, during an API server outage."""

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Hashable
 from enum import StrEnum
 from typing import Final, NamedTuple, Self
 
-from leaderlease.backoff import doubled, jittered
+from leaderlease.base.backoff import doubled, jittered
 
 BACKOFF_FIRST_S: Final = 0.2
 BACKOFF_MAX_S: Final = 30.0

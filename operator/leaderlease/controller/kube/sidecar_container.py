@@ -7,10 +7,10 @@ from typing import Any
 
 import msgspec
 
+from leaderlease.base.parsing.hosts import is_port
+from leaderlease.base.parsing.values import split_list
 from leaderlease.controller.kube.resource import SET_OPTIONS, container_statuses
 from leaderlease.conventions.endpoint import COMMAND
-from leaderlease.parsing.hosts import is_port
-from leaderlease.parsing.values import split_list
 
 
 class SidecarContainer(msgspec.Struct, frozen=True):

@@ -5,10 +5,10 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.base.parsing.times import parse_duration
 from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL
 from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import LABEL_OPERATOR, SOURCE, Json
-from leaderlease.parsing.times import parse_duration
 from leaderlease.paxos.lease import DURATION_MAX_MS
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import LOCK_DELAY, MODE, NO_FAILBACK, PREFERENCE, RENEW_DEADLINE, RETRY_PERIOD, can_retry

@@ -16,13 +16,13 @@ from typing import Final
 
 import aiohttp
 
+from leaderlease.base.parsing.hosts import bracketed
 from leaderlease.controller.kube.cache import Key
 from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.diagnosis.endpoints import SILENCE_MIN_MS
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.diagnosis.sidecars import REPORT_BYTES_MAX, parse_report
-from leaderlease.parsing.hosts import bracketed
 
 FIRST_S: Final = 5.0
 """A new sidecar needs a few seconds to give up on a connection, or on the application's health."""

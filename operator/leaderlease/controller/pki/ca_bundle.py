@@ -13,7 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from leaderlease.background.blocking_call import BlockingCall
+from leaderlease.base.background.blocking_call import BlockingCall
+from leaderlease.base.net import tls
+from leaderlease.base.net.tls_reload import PERIOD_S
 from leaderlease.controller.actions import Action, Annotate
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import Pod, certificates_digest
@@ -21,8 +23,6 @@ from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import ANNOTATION_CA, DIRECT, INJECTED, LEADER_QUORUM
 from leaderlease.controller.kube.specs import is_of_another
 from leaderlease.errors import ConfigError
-from leaderlease.net import tls
-from leaderlease.net.tls_reload import PERIOD_S
 
 PEM_BYTES_MAX: Final = 64 << 10
 """Maximum size of the CA bundle. A pod's annotations are limited to 256 KiB in total."""

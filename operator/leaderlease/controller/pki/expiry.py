@@ -19,16 +19,16 @@ from typing import Final
 import msgspec
 from cryptography import x509
 
+from leaderlease.base.net.dns import Names
+from leaderlease.base.net.tls_dial import dial_options
+from leaderlease.base.net.tls_expiry import SOON_S, describe_expiry
+from leaderlease.base.net.tls_reload import PERIOD_S, ClientTls, Reloader
 from leaderlease.client.transport.endpoints import parse_endpoint
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType, Reason
 from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM
 from leaderlease.errors import ConfigError
-from leaderlease.net.dns import Names
-from leaderlease.net.tls_dial import dial_options
-from leaderlease.net.tls_expiry import SOON_S, describe_expiry
-from leaderlease.net.tls_reload import PERIOD_S, ClientTls, Reloader
 
 ANNOTATION_MODE: Final = f"{GROUP}/tls-mode"
 """The LeaderQuorum annotation that holds the Helm chart's ``tls.mode`` value."""

@@ -19,6 +19,7 @@ from typing import Final
 
 from cryptography import x509
 
+from leaderlease.base.net.pems import certificates_in
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.resource import GROUP, MANAGER, Json
 from leaderlease.controller.pki.issue import (
@@ -29,7 +30,6 @@ from leaderlease.controller.pki.issue import (
     SECRET,
     WEBHOOKS,
 )
-from leaderlease.net.pems import certificates_in
 
 ANNOTATION_CHANGED: Final = f"{GROUP}/changed-at"
 """The annotation that records when a Secret's data last changed, in Unix seconds.

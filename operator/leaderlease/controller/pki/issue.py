@@ -26,10 +26,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from leaderlease.base.net.pems import certificates_in
 from leaderlease.controller.actions import Action, Apply
 from leaderlease.controller.kube.resource import GROUP, LABEL_MANAGED, MANAGER, Json, Kind
 from leaderlease.errors import ConfigError
-from leaderlease.net.pems import certificates_in
 
 SECRET: Final = Kind(name="Secret", group="", version="v1", plural="secrets")
 WEBHOOKS: Final = Kind(

@@ -10,11 +10,11 @@ import time
 from pathlib import Path
 from typing import Final
 
-from leaderlease.background import hangup
+from leaderlease.base.background import sighup
+from leaderlease.base.net import tls
+from leaderlease.base.net.reasons import format_date
+from leaderlease.base.net.tls_reload import PERIOD_S, Reloader
 from leaderlease.errors import ConfigError
-from leaderlease.net import tls
-from leaderlease.net.reasons import format_date
-from leaderlease.net.tls_reload import PERIOD_S, Reloader
 
 SOON_S: Final = 7 * 86_400
 """The operator warns about a certificate that expires within this time."""
@@ -52,7 +52,7 @@ class Certificate:
     async def run(self) -> None:
         """Check the certificate files for changes periodically and on each SIGHUP, until cancelled."""
         await self.check_files()
-        await hangup.repeat(self.check_files, PERIOD_S)
+        await sighup.repeat(self.check_files, PERIOD_S)
 
     async def check_files(self) -> bool:
         """Reload the certificate and key if their files have changed. Return whether they were reloaded."""

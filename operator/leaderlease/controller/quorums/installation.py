@@ -17,6 +17,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.log_fields import about
+from leaderlease.base.parsing.values import split_list
 from leaderlease.controller.actions import ChangeMembers, Compact, Evict, Merge, Scale
 from leaderlease.controller.connections.leadership import Leadership
 from leaderlease.controller.connections.quorum_view import QuorumView
@@ -61,8 +63,6 @@ from leaderlease.controller.quorums.resize import (
 from leaderlease.controller.quorums.steps import Objects, step
 from leaderlease.controller.writer import Writer
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.log_fields import about
-from leaderlease.parsing.values import split_list
 
 PERIOD_S: Final = 10.0
 """How often the pods are checked."""

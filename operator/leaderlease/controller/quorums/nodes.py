@@ -23,7 +23,7 @@ import msgspec
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.quorum_status import Access
 from leaderlease.controller.kube.resource import GROUP, Json, container_statuses
-from leaderlease.controller.quorums.pod_trouble import CONTAINER, STARTED_S, is_unwritable, seconds, trouble_of
+from leaderlease.controller.quorums.pod_failures import CONTAINER, STARTED_S, is_unwritable, seconds, trouble_of
 from leaderlease.wire.session import NodeStatus
 
 SUFFIX_CLUSTERS: Final = "-clusters"

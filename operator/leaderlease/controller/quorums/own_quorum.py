@@ -14,12 +14,12 @@ import logging
 from pathlib import Path
 from typing import Final
 
+from leaderlease.base.manifest.documents import load
+from leaderlease.base.parsing.files import read_text
 from leaderlease.controller.actions import Action, Apply, Merge, covers
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.resource import API_VERSION, LEADER_QUORUM, Json, Kind
 from leaderlease.errors import ConfigError, LeaderLeaseError
-from leaderlease.manifest.documents import load
-from leaderlease.parsing.files import read_text
 
 CLUSTER_ROLE: Final = Kind(
     name="ClusterRole", group="rbac.authorization.k8s.io", version="v1", plural="clusterroles", is_namespaced=False

@@ -16,6 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.parsing.values import split_list
 from leaderlease.controller.actions import Evict
 from leaderlease.controller.connections.leadership import LEASE_DURATION_MS
 from leaderlease.controller.connections.watcher import QuorumWatcher
@@ -37,7 +38,6 @@ from leaderlease.controller.quorums.resize import KEY_PEERS, pods_needed
 from leaderlease.controller.quorums.steps import Objects, step
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.values import split_list
 from leaderlease.wire.session import Spec
 from leaderlease.wire.standing import Standing
 

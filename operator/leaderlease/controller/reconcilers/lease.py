@@ -19,6 +19,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.log_fields import about
 from leaderlease.controller.actions import Action, Post
 from leaderlease.controller.apply import is_routing
 from leaderlease.controller.attempts import READ
@@ -45,7 +46,6 @@ from leaderlease.controller.seals.runner import Seals
 from leaderlease.controller.writer import Writer, Writes
 from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.log_fields import about
 
 ROUNDS_MAX: Final = 6
 """Maximum number of plans in one pass.

@@ -13,7 +13,8 @@ import secrets
 from dataclasses import dataclass
 from typing import Final
 
-from leaderlease.backoff import doubled
+from leaderlease.base.backoff import doubled
+from leaderlease.base.log_fields import about
 from leaderlease.controller.actions import Post
 from leaderlease.controller.apply import NotLeading
 from leaderlease.controller.connections.leadership import Leadership
@@ -41,7 +42,6 @@ from leaderlease.controller.seals.values import (
 )
 from leaderlease.controller.seals.views import view_of
 from leaderlease.controller.writer import Writer
-from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import closed
 
@@ -230,11 +230,13 @@ class Seals:
                 self.queue.add(QueueKey.lease(*key))
         if isinstance(answer, StepFailed):
             logger.debug("%s: could not %s: %s", view.name, state.step.value, answer.message, extra=about(view.name))
-        elif (entry := self.cache.lease(key)) is not None and (news := news_of(state, view, entry.body)) is not None:
-            level = logging.WARNING if news["type"] == "Warning" else logging.INFO
-            logger.log(level, "%s: %s", view.name, news["note"], extra=about(view.name))
+        elif (entry := self.cache.lease(key)) is not None and (
+            change_signal := news_of(state, view, entry.body)
+        ) is not None:
+            level = logging.WARNING if change_signal["type"] == "Warning" else logging.INFO
+            logger.log(level, "%s: %s", view.name, change_signal["note"], extra=about(view.name))
             with contextlib.suppress(NotLeading):
-                await self.writer.submit(QueueKey.lease(*key), Post(news))
+                await self.writer.submit(QueueKey.lease(*key), Post(change_signal))
 
 
 def news_of(state: State, view: View, body: Json) -> Json | None:

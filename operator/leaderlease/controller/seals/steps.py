@@ -23,7 +23,7 @@ import msgspec
 from msgspec.structs import replace
 
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.controller.seals import verdicts
+from leaderlease.controller.seals import condition_texts
 from leaderlease.controller.seals.values import (
     Answer,
     CheckPolicy,
@@ -181,7 +181,7 @@ def _choose(state: State, declared: Declared, view: View) -> State:
         return _ask(state, Step.OUT_LIST_PODS, ListPods())
     if is_open and _is_intact(lease, view):
         if view.has_finalizer:
-            return _rest(RECHECK_S, verdicts.quorum_elects(view))
+            return _rest(RECHECK_S, condition_texts.quorum_elects(view))
         return _ask(state, Step.ADD_FINALIZER, SetFinalizer(is_wanted=True))
     if state.refusal is not None:
         return _close_for_out(state, view)
@@ -191,12 +191,12 @@ def _choose(state: State, declared: Declared, view: View) -> State:
 def why_refused(lease: LeaseRecord, view: View, *, is_open: bool) -> Verdict | None:
     """Return why the Lease must not be sealed (L24)."""
     if not view.is_allowed:
-        return verdicts.not_allowed(view)
+        return condition_texts.not_allowed(view)
     # A seal without an annotation is ours if the declaration is open.
     if lease.sealed_by is not None and lease.sealed_by != view.name and (lease.sealed_by or not is_open):
-        return verdicts.sealed_by_another(view, lease.sealed_by)
+        return condition_texts.sealed_by_another(view, lease.sealed_by)
     if lease.mirrored_by not in ("", view.name):
-        return verdicts.mirror_of_another(view, lease.mirrored_by)
+        return condition_texts.mirror_of_another(view, lease.mirrored_by)
     return None
 
 
@@ -206,7 +206,7 @@ def why_too_short(lease: LeaseRecord, view: View) -> Verdict | None:
     if asked_s is None or duration_ms is None or outlasts_program(duration_ms, asked_s, RHO_PPM_DEFAULT):
         return None
     least_s = least_duration_s(asked_s, RHO_PPM_DEFAULT)
-    return verdicts.too_short(view, duration_ms=duration_ms, asked_s=asked_s, least_s=least_s)
+    return condition_texts.too_short(view, duration_ms=duration_ms, asked_s=asked_s, least_s=least_s)
 
 
 def _while_unsealed(state: State, lease: LeaseRecord, view: View) -> State:
@@ -230,13 +230,13 @@ def _may_begin(lease: LeaseRecord, view: View) -> bool:
 def _report_unsealed(state: State, is_enforced: bool, view: View) -> State:
     lease, _ = _known(state)
     if not is_enforced:
-        return _rest(RECHECK_S, verdicts.policy_missing(view))
+        return _rest(RECHECK_S, condition_texts.policy_missing(view))
     too_short = why_too_short(lease, view)
     if view.endpoints is EndpointState.NONE:
-        return _rest(RECHECK_S, too_short or verdicts.api_server_elects(view, lease))
+        return _rest(RECHECK_S, too_short or condition_texts.api_server_elects(view, lease))
     if view.endpoints is EndpointState.NOT_RUNNING:
-        return _rest(RECHECK_S, too_short or verdicts.not_running(view))
-    return _rest(POLL_S, (too_short or verdicts.waiting_for_holder(view, lease)) if lease.holder else None)
+        return _rest(RECHECK_S, too_short or condition_texts.not_running(view))
+    return _rest(POLL_S, (too_short or condition_texts.waiting_for_holder(view, lease)) if lease.holder else None)
 
 
 # --- In (L22), and restoring a seal (L24) --------------------------------------------------------------------
@@ -246,12 +246,12 @@ def _begin_in(state: State, is_enforced: bool, view: View) -> State:
     lease, declared = _known(state)
     is_open = _is_open(declared, view)
     if not is_enforced:
-        state = replace(state, refusal=verdicts.policy_missing(view))
+        state = replace(state, refusal=condition_texts.policy_missing(view))
         if is_open or lease.sealed_by == view.name:
             return _close_for_out(state, view)
         return _while_unsealed(state, lease, view)
     if not is_open and not lease.is_free:
-        return _rest(POLL_S, verdicts.waiting_for_holder(view, lease))
+        return _rest(POLL_S, condition_texts.waiting_for_holder(view, lease))
     # The cache may show a finalizer that is gone, so the request is made in any case.
     return _ask(state, Step.IN_ADD_FINALIZER, SetFinalizer(is_wanted=True))
 
@@ -259,8 +259,8 @@ def _begin_in(state: State, is_enforced: bool, view: View) -> State:
 def _close_for_in(state: State, _: None, view: View) -> State:
     lease, declared = _known(state)
     if _is_open(declared, view):
-        return _ask(state, Step.RESTORE, Seal(lease), verdicts.seal_broken(view))
-    return _ask(state, Step.IN_CLOSE, WriteDeclaration(view.wanted, declared), verdicts.sealing(view))
+        return _ask(state, Step.RESTORE, Seal(lease), condition_texts.seal_broken(view))
+    return _ask(state, Step.IN_CLOSE, WriteDeclaration(view.wanted, declared), condition_texts.sealing(view))
 
 
 def _seal_lease(state: State, _: Declared, view: View) -> State:
@@ -292,7 +292,7 @@ def _explain_refusal(state: State, found: Declared, view: View) -> State:
 
 
 def _finish_in(state: State, _: Declared | LeaseRecord, view: View) -> State:
-    return _rest(verdict=verdicts.quorum_elects(view))
+    return _rest(verdict=condition_texts.quorum_elects(view))
 
 
 # --- Out (L23) -----------------------------------------------------------------------------------------------
@@ -306,7 +306,11 @@ def _close_for_out(state: State, view: View) -> State:
     lease, declared = _known(state)
     if lease.sealed_by != view.name:
         return _ask(state, Step.OUT_CLOSE, WriteDeclaration(view.wanted, declared))
-    verdict = verdicts.seal_not_enforced(view, lease) if lease.holder else verdicts.unsealing(view, state.refusal)
+    verdict = (
+        condition_texts.seal_not_enforced(view, lease)
+        if lease.holder
+        else condition_texts.unsealing(view, state.refusal)
+    )
     return _ask(state, Step.OUT_CLOSE, WriteDeclaration(unsealing_spec(view.wanted), declared), verdict)
 
 
@@ -336,7 +340,7 @@ def _after_failure(state: State, failure: StepFailed, view: View) -> State:
     if state.step is Step.READ_LEASE:
         return _ask(replace(state, failure=failure), Step.READ_DECLARATION, ReadDeclaration())
     if state.step is Step.IN_OPEN and failure.is_refused:
-        refusal = verdicts.not_opened(view, failure.message)
+        refusal = condition_texts.not_opened(view, failure.message)
         return _ask(replace(state, refusal=refusal), Step.IN_EXPLAIN, ReadDeclaration())
     is_unsealed = state.lease is not None and state.lease.sealed_by != view.name
     is_finished = view.is_deleted and view.endpoints is EndpointState.NONE
@@ -348,14 +352,14 @@ def _after_failure(state: State, failure: StepFailed, view: View) -> State:
 
 def _report_unread_lease(state: State, declared: Declared, view: View) -> State:
     if not view.is_allowed and not view.has_finalizer and not _is_open(declared, view):
-        return _rest(RECHECK_S, verdicts.not_allowed(view))
+        return _rest(RECHECK_S, condition_texts.not_allowed(view))
     return _give_up(Step.READ_LEASE, state.failure or StepFailed(""), view)
 
 
 def _give_up(step: Step, failure: StepFailed, view: View) -> State:
-    verdict = verdicts.failed(view, step.value, failure.message)
+    verdict = condition_texts.failed(view, step.value, failure.message)
     if step is Step.RESTORE:
-        verdict = Verdict(SealReason.SEAL_BROKEN, f"{verdicts.seal_broken(view).message}; {verdict.message}")
+        verdict = Verdict(SealReason.SEAL_BROKEN, f"{condition_texts.seal_broken(view).message}; {verdict.message}")
     return State(Step.DONE, Rest(failure=failure), verdict=verdict)
 
 

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
+from leaderlease.base.log_fields import LogEvent, about
 from leaderlease.conventions.endpoint import NOT_LEADER, ORDINARY, Code
 from leaderlease.endpoint.messages import STATUS, Refusal
-from leaderlease.log_fields import LogEvent, about
 
 OTHER_LEASES_MAX: Final = 8
 LOGGED_PATHS_MAX: Final = 64

@@ -6,10 +6,10 @@ Answers are JSON whatever the request accepts. client-go chooses its decoder by 
 from datetime import UTC, datetime
 from typing import Final
 
+from leaderlease.base.http.messages import Response, json_response
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.fields import API_VERSION, GROUP, KIND
 from leaderlease.endpoint.messages import STATUS, Record, Refusal
-from leaderlease.http.messages import Response, json_response
 
 ANNOTATION_TERM: Final = "leaderlease.dev/term"
 LONG_AGO: Final = datetime(2000, 1, 1, tzinfo=UTC)

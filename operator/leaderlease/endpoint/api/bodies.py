@@ -7,12 +7,12 @@ So every doubt ends in a refusal.
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.base.http.messages import Request
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api import json_body, protobuf
 from leaderlease.endpoint.api.fields import API_VERSION, KIND, Fields, MalformedError, quoted
 from leaderlease.endpoint.http.server import BODY_BYTES_MAX
 from leaderlease.endpoint.messages import Refusal, Write
-from leaderlease.http.messages import Request
 
 JSON: Final = "application/json"
 DECODERS: Final[dict[str, dict[str, Callable[[bytes], Fields]]]] = {

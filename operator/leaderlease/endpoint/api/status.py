@@ -7,13 +7,13 @@ pass-through the program needs the endpoint for all of its requests.
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.base.http import probes
+from leaderlease.base.http.messages import HttpError, Request, Response, json_response
+from leaderlease.base.http.router import GET, Route, Router, split_path
 from leaderlease.endpoint.api import metrics
 from leaderlease.endpoint.api.fields import quoted
 from leaderlease.endpoint.api.routes import LeaseApi
 from leaderlease.endpoint.messages import STATUS, Election
-from leaderlease.http import probes
-from leaderlease.http.messages import HttpError, Request, Response, json_response
-from leaderlease.http.router import GET, Route, Router, split_path
 from leaderlease.pod.exposition import CONTENT_TYPE
 
 LEASES: Final = "/v1/leases/"

@@ -2,13 +2,13 @@
 
 from typing import Final
 
-from leaderlease.bounds import DURATION_MAX_MS
+from leaderlease.base.bounds import DURATION_MAX_MS
+from leaderlease.base.parsing.times import format_duration
+from leaderlease.base.parsing.values import shown
 from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code, least_duration_s, outlasts_program
 from leaderlease.endpoint.election.state import Settings
 from leaderlease.endpoint.messages import Refusal
 from leaderlease.errors import CauseCode
-from leaderlease.parsing.times import format_duration
-from leaderlease.parsing.values import shown
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.wire.spec import Spec
 

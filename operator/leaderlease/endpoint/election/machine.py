@@ -23,6 +23,8 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
+from leaderlease.base.parsing.times import format_duration
+from leaderlease.base.parsing.values import shown
 from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code, least_duration_s
 from leaderlease.conventions.sidecar import OUTLIVE_KUBELET_MS
 from leaderlease.endpoint.election import checks, events, records
@@ -41,8 +43,6 @@ from leaderlease.endpoint.election.effects import (
 )
 from leaderlease.endpoint.election.state import Claim, ClaimPhase, Context, Pending, Stage, State
 from leaderlease.endpoint.messages import Refusal, Write
-from leaderlease.parsing.times import format_duration
-from leaderlease.parsing.values import shown
 from leaderlease.wire.spec import Spec
 
 Step = tuple[State, tuple[Effect, ...]]

@@ -11,12 +11,12 @@ import sys
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from leaderlease.atomic_write import write_atomically
+from leaderlease.base.atomic_write import write_atomically
+from leaderlease.base.net import tls
+from leaderlease.base.net.pems import Pems, certificates_in
+from leaderlease.base.net.tls_trial import shake_hands
+from leaderlease.base.parsing.files import read_bytes
 from leaderlease.errors import ConfigError
-from leaderlease.net import tls
-from leaderlease.net.pems import Pems, certificates_in
-from leaderlease.net.tls_trial import shake_hands
-from leaderlease.parsing.files import read_bytes
 
 FILE_KEY: Final = "pass-through.pem"
 """Key and certificate in one file, so that they are replaced together."""

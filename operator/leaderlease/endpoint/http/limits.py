@@ -3,7 +3,7 @@
 import logging
 from typing import Final, NamedTuple
 
-from leaderlease.open_files import raise_limit
+from leaderlease.base.open_files import raise_limit
 
 UPSTREAM_MAX: Final = 1_000
 """The most connections to the API server (L18)."""

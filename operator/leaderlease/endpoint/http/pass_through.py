@@ -13,9 +13,12 @@ from typing import Final, NoReturn
 
 import h11
 
-from leaderlease.atomic_write import write_atomically
-from leaderlease.background.hangup import repeat
-from leaderlease.background.worker import Worker
+from leaderlease.base.atomic_write import write_atomically
+from leaderlease.base.background.sighup import repeat
+from leaderlease.base.background.worker import Worker
+from leaderlease.base.net.pems import certificates_in
+from leaderlease.base.net.tls import PEM_BYTES_MAX
+from leaderlease.base.parsing.files import read_bytes
 from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
 from leaderlease.endpoint.http.certificate import OP_IGNORE_UNEXPECTED_EOF, load_or_issue
 from leaderlease.endpoint.http.gate import Gate
@@ -23,9 +26,6 @@ from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.relay import relay
 from leaderlease.endpoint.http.upstream import Upstream, read_address
 from leaderlease.errors import ConfigError
-from leaderlease.net.pems import certificates_in
-from leaderlease.net.tls import PEM_BYTES_MAX
-from leaderlease.parsing.files import read_bytes
 
 VARIABLE_ACCOUNT: Final = "LEADERLEASE_SERVICE_ACCOUNT_DIR"
 FILE_CA: Final = "ca.crt"

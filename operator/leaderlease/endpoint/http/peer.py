@@ -6,10 +6,10 @@ from typing import Final
 
 import h11
 
+from leaderlease.base.http.messages import Response
+from leaderlease.base.http.server import reason_phrase
 from leaderlease.endpoint.http.channel import Channel
 from leaderlease.endpoint.http.turns import Turns
-from leaderlease.http.messages import Response
-from leaderlease.http.server import reason_phrase
 
 HEAD_BYTES_MAX: Final = 256 << 10
 """The largest first line and headers of a message, with room for long selectors, tokens and warnings."""

@@ -18,6 +18,10 @@ from typing import Final
 
 import h11
 
+from leaderlease.base.net.dns import Names
+from leaderlease.base.parsing import hosts
+from leaderlease.base.parsing.hosts import bracketed
+from leaderlease.base.parsing.values import refuse
 from leaderlease.conventions.endpoint import VARIABLE_HOST, VARIABLE_PORT
 from leaderlease.endpoint.http import liveness
 from leaderlease.endpoint.http.channel import Channel, is_end_of_input
@@ -25,10 +29,6 @@ from leaderlease.endpoint.http.limits import UPSTREAM_MAX
 from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.turns import Turns
 from leaderlease.errors import ConfigError
-from leaderlease.net.dns import Names
-from leaderlease.parsing import hosts
-from leaderlease.parsing.hosts import bracketed
-from leaderlease.parsing.values import refuse
 
 CONNECT_MAX_S: Final = 300.0
 """How long a request waits for a connection. It is long, so that the program's own timeout decides."""

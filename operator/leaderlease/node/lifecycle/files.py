@@ -14,15 +14,15 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.background.worker import Worker
+from leaderlease.base.background.worker import Worker
 from leaderlease.errors import CorruptRecord, DiskFailed, StorageError
 from leaderlease.node.lifecycle.carried import Carried
 from leaderlease.node.lifecycle.evidence import is_era_of
 from leaderlease.node.lifecycle.facts import ClusterHistory
-from leaderlease.storage.aside import BEFORE_ERA, SET_ASIDE
-from leaderlease.storage.directory import explain
-from leaderlease.storage.inspect import inspect
-from leaderlease.storage.opening import sync_directory
+from leaderlease.node.storage.backups import BEFORE_ERA, SET_ASIDE
+from leaderlease.node.storage.directory import explain
+from leaderlease.node.storage.in_use_marker import sync_directory
+from leaderlease.node.storage.inspect import inspect
 from leaderlease.wire.standing import NO_ERA
 
 MARKS: Final = "marks.json"

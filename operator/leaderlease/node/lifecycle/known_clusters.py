@@ -13,9 +13,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from leaderlease.base.parsing.files import read_text
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.files import read_text
 from leaderlease.paxos.membership import Configuration
 from leaderlease.wire.standing import NO_ERA
 

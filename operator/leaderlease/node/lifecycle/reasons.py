@@ -5,9 +5,9 @@ import shlex
 from collections.abc import Mapping
 from typing import Final
 
+from leaderlease.base.parsing.times import format_duration, format_rounded
 from leaderlease.node.lifecycle.facts import Facts
 from leaderlease.node.lifecycle.founding import still_votes, wait_left_s, wait_s
-from leaderlease.parsing.times import format_duration, format_rounded
 from leaderlease.paxos.membership import Configuration
 
 FIRST_TRY: Final = "tries each member once before it votes"

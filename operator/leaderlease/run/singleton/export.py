@@ -36,7 +36,7 @@ UNUSED: Final = (
     ),
     *("*sqlite3*", "*dbm*", "*curses*", "readline*", "_bz2*", "_lzma*", "_zstd*", "_remote_debugging*"),
     # Of our own package:
-    *("controller", "diagnosis", "endpoint", "node", "plugin", "sidecar", "ui", "*.md"),
+    *("bench", "controller", "diagnosis", "endpoint", "node", "plugin", "sidecar", "ui", "*.md"),
 )
 SCRIPTS: Final = {singleton.WRAPPER: "cli/singleton.pyc", singleton.PROBE: "run/singleton/probe.pyc"}
 

@@ -13,9 +13,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 
+from leaderlease.base.parsing.names import parse_term
+from leaderlease.base.parsing.values import refuse
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.names import parse_term
-from leaderlease.parsing.values import refuse
 
 HISTORY_MAX: Final = 256
 """Maximum number of events buffered for replay, across all leases."""

@@ -2,10 +2,10 @@
 
 from collections.abc import Collection, Iterable
 
+from leaderlease.base.http.messages import HttpError
+from leaderlease.base.parsing.names import stored_name
+from leaderlease.base.parsing.values import refuse
 from leaderlease.errors import ConfigError
-from leaderlease.http.messages import HttpError
-from leaderlease.parsing.names import stored_name
-from leaderlease.parsing.values import refuse
 from leaderlease.sidecar.config import SidecarConfig
 
 

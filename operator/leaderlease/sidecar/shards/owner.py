@@ -11,11 +11,11 @@ import math
 from collections.abc import Callable
 from typing import Any, Final
 
-from leaderlease.client.balancer import STEP_PERIOD_S, Balancer
 from leaderlease.client.core.clock import Clock, elapsed_ms
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
-from leaderlease.client.slow_drains import SlowDrains
+from leaderlease.client.shards.balancer import STEP_PERIOD_S, Balancer
+from leaderlease.client.shards.slow_drains import SlowDrains
 from leaderlease.conventions.sets import shard_name
 from leaderlease.conventions.sidecar import shortened_reason
 from leaderlease.errors import CauseCode, ConfigError

@@ -12,11 +12,11 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from leaderlease.base.parsing.names import split_part
 from leaderlease.client.core.clock import Clock
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.sidecar import shortened_reason
-from leaderlease.parsing.names import split_part
 from leaderlease.pod.state_dir import StateDir
 from leaderlease.pod.tasks import Tasks
 from leaderlease.sidecar.config import SidecarConfig

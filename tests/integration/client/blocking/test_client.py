@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.background import relay
+from leaderlease.base.background import log_relay
 from leaderlease.client.blocking import bridge
 from leaderlease.client.blocking import client as blocking
 from leaderlease.client.blocking.call import Call
@@ -74,7 +74,7 @@ async def test_on_lost_callback_still_runs_if_its_thread_fails_to_start_at_first
                 loop.call_soon_threadsafe(node.push, wire.Lost(NAME, lease.nonce, "another holder has it"))
                 until("the thread is refused", lambda: "leaderlease on_lost" in refused)
             assert lost.wait(PATIENCE_S)
-            assert relay._backlog.worker.join(PATIENCE_S)  # Its warning must not reach a later test.
+            assert log_relay._backlog.worker.join(PATIENCE_S)  # Its warning must not reach a later test.
 
     loop = asyncio.get_running_loop()
     with pytest.raises(leaderlease.LeaseLost, match="another holder has it"):

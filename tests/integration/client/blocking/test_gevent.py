@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from leaderlease.load.sessions import CA_FILE, tls_options
+from leaderlease.cli.bench.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from support.program import Program
 from support.tables import first_in_ci

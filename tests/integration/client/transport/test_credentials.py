@@ -10,13 +10,13 @@ import pytest
 import trustme
 
 import leaderlease
-from leaderlease.background import blocking_call
+from leaderlease.base.background import blocking_call
+from leaderlease.base.net import tls
 from leaderlease.cli.options import token_of
 from leaderlease.client.transport import credentials
 from leaderlease.client.transport.credentials import Credentials
 from leaderlease.client.transport.standing import ask_standing
 from leaderlease.errors import CauseCode
-from leaderlease.net import tls
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.handshake import UNAUTHENTICATED
 from support import messages as said

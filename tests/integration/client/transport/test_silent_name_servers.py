@@ -27,7 +27,7 @@ def getaddrinfo(host, *more, **others):
 socket.getaddrinfo = getaddrinfo
 """
 SHORT_WAIT = """
-from leaderlease.net import dns
+from leaderlease.base.net import dns
 
 dns.LOOKUP_MAX_S /= 10
 """

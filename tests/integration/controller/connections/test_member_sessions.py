@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import trustme
 
+from leaderlease.base.net.tls_reload import ClientTls
 from leaderlease.controller.connections import member_sessions
 from leaderlease.controller.connections.member_sessions import MemberSessions
 from leaderlease.controller.connections.watcher import POLL_TIMEOUT_S, QuorumWatcher
 from leaderlease.controller.pki.expiry import Validity, read_validity
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.net.tls_reload import ClientTls
 from support.certificates import issue_files, write
 from support.controller import Listener
 from support.waiting import until_async

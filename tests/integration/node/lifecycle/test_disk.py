@@ -11,13 +11,13 @@ from uuid import uuid4
 import pytest
 
 from leaderlease.errors import CorruptRecord, Excluded, WrongDirectory
+from leaderlease.node.connections.peer_directory import EXCLUDED
 from leaderlease.node.engine.members.changes import Wanted
 from leaderlease.node.lifecycle.decision import Join
-from leaderlease.node.peer_directory import EXCLUDED
+from leaderlease.node.storage.backups import MOVING, SET_ASIDE, set_aside
+from leaderlease.node.storage.directory import DATABASE
+from leaderlease.node.storage.inspect import inspect
 from leaderlease.paxos.membership import first_configuration
-from leaderlease.storage.aside import MOVING, SET_ASIDE, set_aside
-from leaderlease.storage.directory import DATABASE
-from leaderlease.storage.inspect import inspect
 from leaderlease.wire.session import Refused
 from support.disks import Owner
 from support.nodes import CLUSTER

@@ -6,9 +6,9 @@ import shutil
 import pytest
 
 import leaderlease
+from leaderlease.base.net.dns import Names
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.survey import survey
-from leaderlease.net.dns import Names
 from support.resolver import Resolver
 from support.three import Three, running
 from support.waiting import until_async

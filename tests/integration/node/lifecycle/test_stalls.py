@@ -23,7 +23,7 @@ from leaderlease.node.lifecycle.disk import reason_to_wait, wait_for_last_owner
 from leaderlease.node.lifecycle.facts import ClusterHistory
 from leaderlease.node.lifecycle.files import HistoryWriter
 from leaderlease.node.lifecycle.start import Lifecycle
-from leaderlease.storage import opening
+from leaderlease.node.storage import in_use_marker
 from leaderlease.wire.standing import WAITING, Inquiry
 from support.nodes import CLUSTER
 from support.threads import no_new_threads
@@ -130,7 +130,7 @@ async def test_node_accepts_no_peers_while_another_process_may_still_be_using_it
     crashed = copy_in_use(three.data[1], three.data[1].with_name("crashed"))
     await three.stop(1)
     three.data[1] = crashed
-    monkeypatch.setattr(opening, "kernel", lambda: "after a reboot")
+    monkeypatch.setattr(in_use_marker, "kernel", lambda: "after a reboot")
     three.launch(1, disk_timeout_s=2)
     await until_async(lambda: three.nodes[1].listeners.clients)
     standing = await ask_standing(three.endpoints[1], timeout_s=WAIT_S)

@@ -8,14 +8,14 @@ from collections.abc import Callable
 import pytest
 
 import leaderlease
+from leaderlease.base.net import dns
 from leaderlease.client.transport.standing import ask_standing
 from leaderlease.errors import ConnectionFailed, CorruptRecord, Excluded, LeaseRefused
-from leaderlease.net import dns
 from leaderlease.node.engine.members.changes import Wanted
 from leaderlease.node.lifecycle import files, probe
 from leaderlease.node.lifecycle.founding import NOT_READY
-from leaderlease.storage.aside import SET_ASIDE, set_aside
-from leaderlease.storage.inspect import inspect
+from leaderlease.node.storage.backups import SET_ASIDE, set_aside
+from leaderlease.node.storage.inspect import inspect
 from leaderlease.wire.standing import Permit
 from support.nodes import CLUSTER
 from support.three import WAIT_S, Three, running
@@ -198,7 +198,7 @@ async def test_old_member_stops_voting_when_recovered_cluster_rejects_it(
     await three.start(2, peers=((name, "127.0.0.1:0"),), listen_peer="127.0.0.1:0", era=1)
     await three.stop(2)
     await three.stop(0)
-    monkeypatch.setattr("leaderlease.node.lifecycle.reception.PeerReception.on_hello", lambda *_: None)
+    monkeypatch.setattr("leaderlease.node.lifecycle.early_connections.PeerReception.on_hello", lambda *_: None)
     await three.start(2, peers=((name, address),))
     with pytest.raises(Excluded, match="given up for era 1"):
         await three.ended(1)
@@ -230,7 +230,7 @@ async def test_nodes_connect_using_addresses_supplied_by_administrator_when_dns_
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A node that is listed in the new cluster but cannot connect to it must not report lost disks."""
-    monkeypatch.setattr("leaderlease.net.dns._start_resolver", _unknown_name)
+    monkeypatch.setattr("leaderlease.base.net.dns._start_resolver", _unknown_name)
     await three.stop(0, 1)
     _wipe(three, 0, 1, 2)
     named = tuple((name, address.replace("127.0.0.1", f"{name}.invalid")) for name, address in three.peers)

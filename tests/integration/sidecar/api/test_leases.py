@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from leaderlease.http import server
+from leaderlease.base.http import server
 from leaderlease.local.quorum import LocalQuorum
 from support.refusals import refused
 from support.sidecars import Sidecar, Sidecars, ask

@@ -15,10 +15,10 @@ import pytest
 
 from integration.docs.test_openapi import check, responses
 from leaderlease import blocking
+from leaderlease.base.http.server import CONNECTIONS_MAX, REQUEST_TIMEOUT_S
+from leaderlease.base.open_files import raise_limit
 from leaderlease.conventions.sidecar import VARIABLE_POD_LABEL
-from leaderlease.http.server import CONNECTIONS_MAX, REQUEST_TIMEOUT_S
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.open_files import raise_limit
 from leaderlease.sidecar.api.locks import LOCKS_MAX, REQUESTS_MAX, WAITING_MAX
 from support.durations import LONG_LEASE
 from support.keys import BAD_KEYS, TEXT_KEYS, refusal_of

@@ -6,8 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from leaderlease.http.messages import HttpError, Request, Response
-from leaderlease.http.server import Server
+from leaderlease.base.http.messages import HttpError, Request, Response
+from leaderlease.base.http.server import Server
 from leaderlease.sidecar.api.leases import Api, Components
 
 LOCAL = "127.0.0.1:4040"

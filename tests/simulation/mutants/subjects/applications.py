@@ -182,7 +182,7 @@ MUTANTS = (
            "self._watchdog.kill_command()", "0",
            ("test_h23_hung_watchdog_is_killed_and_lease_is_not_released",)),
     Mutant("the watchdog releases although a process survives", "R6 H23", "_Watchdog.serve",
-           "[] if self._has_survivor else self._will", "self._will",
+           "[] if self._has_survivor else self._release_details", "self._release_details",
            ("test_watchdog_does_not_release_lease_if_it_cannot_kill_a_process",)),
     Mutant("a release does not wait for its record", "H18", "PendingReleases._until_written",
            "await self._directory.is_written()", "pass",

@@ -46,7 +46,7 @@ MUTANTS = (
     Mutant("a late release frees whatever an attempt of its nonce confirms", "S20 H38", "_cancel_attempt",
            "and event.term in (0, attempt.candidate.held_term)", "",
            (ON_ITS_WAY,)),
-    Mutant("a late release cancels the move of a later term", "S20", "Candidate.continues_other_than",
+    Mutant("a late release cancels the move of a later term", "S20", "QueuedCandidate.continues_other_than",
            "term != 0 and self.held_term not in (0, term)", "False",
            (ON_ITS_WAY,)),
     Mutant("a late order displaces that for the holder", "S20 S7", "EndedNonces._is_news",

@@ -45,9 +45,9 @@ def test_client_resends_an_unanswered_request_to_resume_its_leases(world: World)
     assert world.after(PERIOD_MS - 0.5) == []
     (keepalive,) = world.hear(wire.KeptAlive(0, 0, asks=True))
     world.hear(world.kept(keepalive))
-    assert (world.core.due_ms(world.now), world.core.doubts.reason_to_leave(world.now)) == (0.5, "")
+    assert (world.core.due_ms(world.now), world.core.failover_policy.reason_to_leave(world.now)) == (0.5, "")
     assert of(world.after(0.5), wire.ResumeRequest)
-    assert world.core.doubts.reason_to_leave(world.now)
+    assert world.core.failover_policy.reason_to_leave(world.now)
 
 
 @pytest.mark.parametrize("is_released", [False, True], ids=["denied", "released"])

@@ -105,7 +105,7 @@ def test_newly_connected_holder_is_redirected_when_node_has_no_majority() -> Non
     mover.run(50)
     cluster.loses = of_kind(Renewed)
     mover.run(650)
-    assert (mover.node, bool(mover.core.trust.sent_away)) == ("2", True)
+    assert (mover.node, bool(mover.core.renewal_health.sent_away)) == ("2", True)
 
 
 def test_failover_retries_a_node_that_refused_an_earlier_connection() -> None:

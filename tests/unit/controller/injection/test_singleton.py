@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
+from leaderlease.base.manifest.workloads import BadField
 from leaderlease.controller.injection.inject import inject, stand_by
 from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.injection.wrappers import check_wrappers
 from leaderlease.controller.kube.pods import application_container, sidecar_state
 from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE
 from leaderlease.conventions.singleton import MARKER, PROBE, WRAPPER, command
-from leaderlease.manifest.workloads import BadField
 from support.pods import INJECTION, Pod, make
 from support.refusals import names
 

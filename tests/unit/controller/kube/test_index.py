@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from leaderlease.controller.kube.bystanders import bystanders
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.index import ANY, Index, pod_tags
 from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.queue import Subject
 from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE, LEADER_LEASE, POD, Json
+from leaderlease.controller.kube.shared_labels import bystanders
 from leaderlease.controller.kube.specs import Selector
 from support.controller import Listener, RecordingQueue
 

@@ -7,6 +7,9 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import fields, replace
 
+from leaderlease.cli.plugin.kubectl import Forbidden
+from leaderlease.cli.plugin.quorums import LEASES
+from leaderlease.cli.plugin.why import explain_in_cluster
 from leaderlease.controller.actions import PatchStatus
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.injection.obstacles import Found, obstacle
@@ -18,9 +21,6 @@ from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE
 from leaderlease.controller.leases.handover import successor
 from leaderlease.controller.leases.observed import Observed, Ownership
 from leaderlease.controller.seals.values import Verdict
-from leaderlease.plugin.kubectl import Forbidden
-from leaderlease.plugin.quorums import LEASES
-from leaderlease.plugin.why import explain_in_cluster
 from support.observations import AT_MS, done, ended, held, observed, of, plan, pod, status
 from support.statuses import Place, check_shape, edits, schema_of
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
+from leaderlease.base.net.tls import client_context, server_context
 from leaderlease.controller.actions import Apply
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.pki.issue import (
@@ -19,7 +20,6 @@ from leaderlease.controller.pki.issue import (
     plan_webhook,
 )
 from leaderlease.errors import ConfigError
-from leaderlease.net.tls import client_context, server_context
 
 NOW = datetime.datetime.now(datetime.UTC)
 DAY = datetime.timedelta(days=1)

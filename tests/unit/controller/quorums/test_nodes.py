@@ -22,9 +22,9 @@ from leaderlease.controller.quorums.nodes import (
     node_set_of,
     without_scale_owners,
 )
-from leaderlease.controller.quorums.pod_trouble import STARTED_S
+from leaderlease.controller.quorums.pod_failures import STARTED_S
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
-from leaderlease.storage.proof import PROOF_MAX_S, PROOF_S, heir_wait_s
+from leaderlease.node.storage.ownership import PROOF_MAX_S, PROOF_S, takeover_wait_s
 from leaderlease.wire.tolerance import judge
 from support.observations import HEALTHY, LATER, NOW
 
@@ -127,7 +127,7 @@ def test_restart_is_blocked_while_another_node_has_stalled_disk(stalled: str, po
     assert confirm_restart(node(2), nodes(node(0), node(1), node(2)), view(), statuses, NOW_S).pod == pod
 
 
-@pytest.mark.parametrize("waited_s", [1.0, heir_wait_s(PROOF_S), heir_wait_s(PROOF_MAX_S)])
+@pytest.mark.parametrize("waited_s", [1.0, takeover_wait_s(PROOF_S), takeover_wait_s(PROOF_MAX_S)])
 def test_operator_does_not_restart_nodes_that_are_still_starting_after_power_loss(waited_s: float) -> None:
     waiting = {"ready_s": 0.0, "started_s": NOW_S - waited_s}
     for seen, quorum in (

@@ -6,6 +6,8 @@ from typing import Any
 import pytest
 from msgspec.structs import fields, replace
 
+from leaderlease.cli.plugin.kubectl import Unavailable
+from leaderlease.cli.plugin.quorums import quorum_of
 from leaderlease.controller.actions import Action, PatchStatus, Post
 from leaderlease.controller.connections.quorum_view import MemberView, QuorumView
 from leaderlease.controller.kube.conditions import status_patch
@@ -13,8 +15,6 @@ from leaderlease.controller.kube.quorum_status import Access, quorum_status
 from leaderlease.controller.kube.specs import QuorumSpec
 from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
-from leaderlease.plugin.kubectl import Unavailable
-from leaderlease.plugin.quorums import quorum_of
 from support.observations import HEALTHY, NOW, of
 from support.statuses import check_shape, edits, schema_of
 

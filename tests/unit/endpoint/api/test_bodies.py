@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leaderlease.base.http.messages import Request
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.bodies import read_write
 from leaderlease.endpoint.http.server import BODY_BYTES_MAX
 from leaderlease.endpoint.messages import Refusal, Write
-from leaderlease.http.messages import Request
 from support.lease_bodies import (
     GO_CLAIM,
     GO_EMPTY,

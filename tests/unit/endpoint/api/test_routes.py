@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client.parser import text_string_to_metric_families
 
+from leaderlease.base.http.messages import HttpError, Request, Response
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.activity import LOGGED_PATHS_MAX, OTHER_LEASES_MAX, WARNING_REPEAT_S
 from leaderlease.endpoint.api.answers import lease_response
@@ -19,7 +20,6 @@ from leaderlease.endpoint.api.routes import LeaseApi
 from leaderlease.endpoint.api.status import StatusApi
 from leaderlease.endpoint.election.records import foreign
 from leaderlease.endpoint.messages import STATUS, ElectionStatus, Record, Refusal, Write
-from leaderlease.http.messages import HttpError, Request, Response
 from support.lease_bodies import COLLECTION, PATH, PROTOBUF, SERVE_AS, request
 
 LEASE = "shop/billing"

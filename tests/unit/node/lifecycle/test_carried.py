@@ -4,6 +4,7 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leaderlease.base.parsing.names import IDENTITY_CHARS_MAX
 from leaderlease.node.engine.grants.carried_values import (
     LOCKS_KEY,
     UNCONFIRMED,
@@ -12,7 +13,6 @@ from leaderlease.node.engine.grants.carried_values import (
 )
 from leaderlease.node.engine.requests.auth import KEYS_KEY
 from leaderlease.node.lifecycle.carried import Carried, carry, first_records, merge
-from leaderlease.parsing.names import IDENTITY_CHARS_MAX
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value, check_value
 from leaderlease.paxos.membership import MEMBER_KEY, Configuration, configuration_value, first_configuration

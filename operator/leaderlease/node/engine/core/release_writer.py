@@ -8,10 +8,10 @@
 from typing import Final
 
 from leaderlease.node.engine.core.ports import Ports
+from leaderlease.node.storage.base import Storage
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Release
-from leaderlease.storage.base import Storage
 
 NOTE_AFTER_MS: Final = 500
 """How long writing a release to disk may be delayed."""

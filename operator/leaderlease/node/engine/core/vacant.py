@@ -14,11 +14,11 @@ from typing import Final, NamedTuple
 from leaderlease.node.engine.core.background import Background, Wait, in_steps, result_of
 from leaderlease.node.engine.core.ports import Ports
 from leaderlease.node.engine.core.upcalls import Upcalls
+from leaderlease.node.storage.base import Storage
 from leaderlease.paxos import unloaded
 from leaderlease.paxos.messages import Copied
-from leaderlease.paxos.partial import PartialTable
+from leaderlease.paxos.partial_table import PartialTable
 from leaderlease.paxos.register import LEASE, Record
-from leaderlease.storage.base import Storage
 
 LEASES_END: Final = "l0"
 """The first key that sorts after those of all leases."""

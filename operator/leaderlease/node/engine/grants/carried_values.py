@@ -6,7 +6,7 @@ between nodes and compaction, and is cleared by the next write.
 
 from typing import Final
 
-from leaderlease.parsing.names import IDENTITY_CHARS_MAX
+from leaderlease.base.parsing.names import IDENTITY_CHARS_MAX
 from leaderlease.paxos.lease import Holder, Value
 
 LOCKS_KEY: Final = "e/locks"

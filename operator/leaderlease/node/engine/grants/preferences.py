@@ -15,7 +15,7 @@ from typing import Final
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.reads import Reading, Reads
-from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.node.engine.core.relayed_text import plain_name
 from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.presence import Presence

@@ -11,14 +11,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.parsing.values import UID_CHARS_MAX
 from leaderlease.errors import ConfigError
 from leaderlease.node.engine.core.background import Job, in_steps
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.lease.candidates import request_key
-from leaderlease.node.engine.lease.state import Candidate
-from leaderlease.parsing.values import UID_CHARS_MAX
+from leaderlease.node.engine.lease.state import QueuedCandidate
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import UNREADY_MAX
 
@@ -51,7 +51,7 @@ class Readiness:
         self._driver.broadcast(Ping(0, self._driver.ports.now_us(), pods))
         self.take(pods)
 
-    def marked(self, who: Candidate) -> Candidate:
+    def marked(self, who: QueuedCandidate) -> QueuedCandidate:
         """Return the candidate with ``info.is_unready`` updated from its own report and the operator's report."""
         is_unready = who.says_unready or who.holder.pod_uid in self.unready
         return who if who.info.is_unready == is_unready else replace(who, info=replace(who.info, is_unready=is_unready))

@@ -30,7 +30,7 @@ _ALL, _REQUEST, _NONCE, _NAME, _ELIGIBLE, _SILENT, _NON_WAITING, _REPLICA = rang
 """IDs of the queue's indexes, which share one sorted collection of (index, value, place, entry) tuples."""
 
 
-class Candidate(Struct, frozen=True, gc=False):
+class QueuedCandidate(Struct, frozen=True, gc=False):
     """A pending request to acquire a lease.
 
     Attributes:
@@ -79,7 +79,7 @@ class Candidate(Struct, frozen=True, gc=False):
         return term != 0 and self.held_term not in (0, term)
 
 
-def request_key(candidate: Candidate) -> tuple[int, int]:
+def request_key(candidate: QueuedCandidate) -> tuple[int, int]:
     """Return the key that identifies the candidate's request at this node."""
     return candidate.session, candidate.request
 
@@ -87,7 +87,7 @@ def request_key(candidate: Candidate) -> tuple[int, int]:
 class _Entry(Struct, frozen=True, eq=False, gc=False):
     """A queued candidate and its sort keys. Among candidates of equal rank, the lower ``ticket`` comes first."""
 
-    candidate: Candidate
+    candidate: QueuedCandidate
     ticket: int
     is_first: bool = False
     age_ms: int = 0
@@ -111,13 +111,13 @@ class Candidates:
         self.size = size
         self._tickets = tickets
         self._preference = preference
-        self.next: Candidate | None = self._candidate(_ELIGIBLE, 0) if size else None
+        self.next: QueuedCandidate | None = self._candidate(_ELIGIBLE, 0) if size else None
         self.has_non_waiting = size > 0 and self._candidate(_NON_WAITING, 0) is not None
 
     def __len__(self) -> int:
         return self.size
 
-    def __iter__(self) -> Iterator[Candidate]:
+    def __iter__(self) -> Iterator[QueuedCandidate]:
         return (entry.candidate for entry in self._entries(_ALL, 0))
 
     def __eq__(self, other: object) -> bool:
@@ -131,31 +131,31 @@ class Candidates:
 
     # --- reading ---------------------------------------------------------------------------------------------
 
-    def get(self, session: int, request: int) -> Candidate | None:
+    def get(self, session: int, request: int) -> QueuedCandidate | None:
         """Return the candidate with the given session and request IDs, or None if it is not queued."""
         return self._candidate(_REQUEST, (session, request))
 
-    def eligible(self) -> Iterator[Candidate]:
+    def eligible(self) -> Iterator[QueuedCandidate]:
         """Yield the candidates that are responsive and not blocked from receiving a new term, in queue order."""
         return (entry.candidate for entry in self._entries(_ELIGIBLE, 0))
 
-    def non_waiting(self) -> Iterator[Candidate]:
+    def non_waiting(self) -> Iterator[QueuedCandidate]:
         """Yield the candidates with non-blocking requests, in queue order."""
         return (entry.candidate for entry in self._entries(_NON_WAITING, 0))
 
-    def with_nonce(self, nonce: str) -> Iterator[Candidate]:
+    def with_nonce(self, nonce: str) -> Iterator[QueuedCandidate]:
         """Yield the candidates that have the given nonce, in queue order."""
         return (entry.candidate for entry in self._entries(_NONCE, nonce))
 
-    def named(self, name: str) -> Iterator[Candidate]:
+    def named(self, name: str) -> Iterator[QueuedCandidate]:
         """Yield the candidates that have the given name, in queue order."""
         return (entry.candidate for entry in self._entries(_NAME, name))
 
-    def silent(self, session: int) -> Iterator[Candidate]:
+    def silent(self, session: int) -> Iterator[QueuedCandidate]:
         """Yield a session's candidates that are being skipped because the session was unresponsive."""
         return (entry.candidate for entry in self._entries(_SILENT, session))
 
-    def of_session(self, session: int) -> Iterator[Candidate]:
+    def of_session(self, session: int) -> Iterator[QueuedCandidate]:
         """Yield the candidates that belong to ``session``."""
         for index, value, _, entry in starting_at(self._items, (_REQUEST, (session,))):
             if index != _REQUEST or value[0] != session:
@@ -186,32 +186,32 @@ class Candidates:
         item = find(self._items, (index, value))
         return item[3] if item is not None and item[0] == index and item[1] == value else None
 
-    def _candidate(self, index: int, value: Any) -> Candidate | None:
+    def _candidate(self, index: int, value: Any) -> QueuedCandidate | None:
         entry = self._entry(index, value)
         return entry.candidate if entry is not None else None
 
-    def _pair_with_entries(self, candidates: Iterable[Candidate]) -> list[tuple[_Entry, Candidate]]:
+    def _pair_with_entries(self, candidates: Iterable[QueuedCandidate]) -> list[tuple[_Entry, QueuedCandidate]]:
         """Pair each candidate with its queue entry, omitting candidates that are not queued."""
         requests = {(candidate.session, candidate.request): candidate for candidate in candidates}
         return [(entry, candidate) for key, candidate in requests.items() if (entry := self._entry(_REQUEST, key))]
 
     # --- changing --------------------------------------------------------------------------------------------
 
-    def joined(self, candidate: Candidate) -> Candidates:
+    def joined(self, candidate: QueuedCandidate) -> Candidates:
         """Return a new queue with ``candidate`` inserted after all candidates of better or equal rank."""
         group = self._replica_set(candidate)
         sibling = self._entry(_REPLICA, group) if group is not None else None
         entry = _Entry(candidate, self._tickets + 1, age_ms=sibling.age_ms if sibling is not None else 0)
         return self._replace_entries((), (entry,))._with_updated_ages((candidate,))
 
-    def led_by(self, candidate: Candidate) -> Candidates:
+    def led_by(self, candidate: QueuedCandidate) -> Candidates:
         """Return a new queue with ``candidate`` at the front, adding it if it is not yet queued."""
         entry = self._entry(_REQUEST, (candidate.session, candidate.request))
         if entry is None:
             return self.joined(candidate).led_by(candidate)
         return self._replace_entries((entry,), (replace(entry, ticket=-self._tickets - 1, is_first=True),))
 
-    def without(self, leaving: Iterable[Candidate]) -> Candidates:
+    def without(self, leaving: Iterable[QueuedCandidate]) -> Candidates:
         """Return a new queue without the candidates in ``leaving``."""
         found = self._pair_with_entries(leaving)
         if len(found) == self.size:
@@ -219,11 +219,11 @@ class Candidates:
         queue = self._replace_entries([entry for entry, _ in found], ())
         return queue._with_updated_ages(candidate for _, candidate in found)
 
-    def without_one(self, candidate: Candidate) -> Candidates:
+    def without_one(self, candidate: QueuedCandidate) -> Candidates:
         """Return a new queue with the given candidate removed."""
         return EMPTY_QUEUE if self.size == 1 and candidate is self.next else self.without((candidate,))
 
-    def updated(self, candidates: Iterable[Candidate]) -> Candidates:
+    def updated(self, candidates: Iterable[QueuedCandidate]) -> Candidates:
         """Return a new queue in which the given candidates replace their queued versions.
 
         A candidate whose rank has changed moves as few positions as possible.
@@ -276,7 +276,7 @@ class Candidates:
         ]
         return queue._replace_entries((), added)
 
-    def _with_updated_ages(self, moved: Iterable[Candidate]) -> Candidates:
+    def _with_updated_ages(self, moved: Iterable[QueuedCandidate]) -> Candidates:
         """Return the queue with ages recomputed for the ReplicaSets of the added or removed candidates in ``moved``."""
         if self._preference not in BY_AGE:
             return self
@@ -324,10 +324,10 @@ class Candidates:
                 items.append((_REPLICA, group, place, entry))
         return items
 
-    def _rank(self, candidate: Candidate, age_ms: int) -> Rank:
+    def _rank(self, candidate: QueuedCandidate, age_ms: int) -> Rank:
         return rank_of(self._preference, candidate.info, age_ms)
 
-    def _replica_set(self, candidate: Candidate) -> tuple[str, str] | None:
+    def _replica_set(self, candidate: QueuedCandidate) -> tuple[str, str] | None:
         return replica_set(candidate.info.name) if self._preference in BY_AGE else None
 
 

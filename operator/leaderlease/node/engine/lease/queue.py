@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.node.engine.lease import attempts, events, missed_terms, releases
-from leaderlease.node.engine.lease.candidates import Candidate, request_key
+from leaderlease.node.engine.lease.candidates import QueuedCandidate, request_key
 from leaderlease.node.engine.lease.effects import FailRequest, StartRead
 from leaderlease.node.engine.lease.preference import ranking
 from leaderlease.node.engine.lease.state import WAITERS_MAX, CandidateAttempt, Hints, Pause, Probing, with_cancel
@@ -112,7 +112,7 @@ def on_candidates_changed(step: Step, event: events.CandidatesChanged) -> None:
     step.effects += [FailRequest(who, "refused", why.text, why.cause, why.field) for who, why in event.refused]
 
 
-def serve(step: Step, candidate: Candidate, hints: Hints) -> None:
+def serve(step: Step, candidate: QueuedCandidate, hints: Hints) -> None:
     """Start acquiring the lease for the next candidate, unless the candidate must wait or a quorum read is needed."""
     lease = step.lease
     context = step.context
@@ -139,7 +139,7 @@ def serve(step: Step, candidate: Candidate, hints: Hints) -> None:
         attempts.start_attempt(step, candidate)
 
 
-def _queued_holder(step: Step) -> Candidate | None:
+def _queued_holder(step: Step) -> QueuedCandidate | None:
     """Return the candidate that this member has accepted as the holder, if it waits here and can be served.
 
     Its previous node has proposed it while it was moving here, so it does not know that it holds the lease (S4).
@@ -192,7 +192,7 @@ def on_read_finished(step: Step, event: events.ReadFinished) -> None:
         attempts.pause_while_held(step, event.remaining_ms)
 
 
-def _is_outranked(step: Step, candidate: Candidate, elsewhere: tuple[CandidateInfo, ...]) -> bool:
+def _is_outranked(step: Step, candidate: QueuedCandidate, elsewhere: tuple[CandidateInfo, ...]) -> bool:
     """Return whether a candidate waiting at another node ranks higher than ``candidate``."""
     preference = step.context.preference
     if not (preference or candidate.info.is_unready) or candidate.nonce == step.lease.pinned:

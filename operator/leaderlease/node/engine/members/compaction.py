@@ -9,9 +9,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from leaderlease.base.parsing.values import refuse
 from leaderlease.node.engine.core.background import SlowJob
 from leaderlease.node.engine.core.driver import Driver
-from leaderlease.parsing.values import refuse
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
 from leaderlease.paxos.register import LEASE, Garbage
 

@@ -16,7 +16,7 @@ from collections import deque
 from functools import partial
 from typing import Final
 
-from leaderlease.backoff import doubled
+from leaderlease.base.backoff import doubled
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.paxos.ballot import Ballot

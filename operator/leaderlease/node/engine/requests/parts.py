@@ -1,8 +1,8 @@
 """Decides which names a declaration provides (P1)."""
 
+from leaderlease.base.parsing.names import split_part
 from leaderlease.conventions.sets import JOB_DURATION_S, seat_of, shard_of
 from leaderlease.errors import CauseCode, Refusal
-from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Spec
 
 

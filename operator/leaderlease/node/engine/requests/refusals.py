@@ -11,10 +11,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.base.parsing.names import split_part
+from leaderlease.base.parsing.values import plain_line
 from leaderlease.errors import Refusal
-from leaderlease.node.engine.core.relayed import plain_name
-from leaderlease.parsing.names import split_part
-from leaderlease.parsing.values import plain_line
+from leaderlease.node.engine.core.relayed_text import plain_name
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, EndpointRefusal
 from leaderlease.wire.session.queries import RefusedClient

@@ -13,7 +13,7 @@ from typing import Final
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job, SlowJob
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
-from leaderlease.node.engine.core.listed import is_hidden, listed, next_key
+from leaderlease.node.engine.core.list_filter import is_hidden, listed, next_key
 from leaderlease.node.engine.core.vacant import keys_of
 from leaderlease.node.engine.views.chosen import ChosenValues, Watch
 from leaderlease.paxos.register import lease_name

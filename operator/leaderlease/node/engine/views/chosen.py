@@ -12,12 +12,12 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.log_fields import about
+from leaderlease.base.log_fields import about
+from leaderlease.base.parsing.names import split_part
 from leaderlease.node.engine.core.stats import Stats
-from leaderlease.node.engine.views.signs import SETTLE_MS, UNSEEN, Absence, Signs, timer_start_ms
+from leaderlease.node.engine.views.last_renewal import SETTLE_MS, UNSEEN, Absence, LastRenewal, timer_start_ms
 from leaderlease.node.engine.views.watches import Watch as Watch
 from leaderlease.node.engine.views.watches import Watches
-from leaderlease.parsing.names import split_part
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.register import RELEASED, Register, expiry, lease_name
@@ -54,16 +54,16 @@ class View(msgspec.Struct, eq=False, gc=False):
     value: Value | None = None
     """The value of ``ballot``, or None if the view was made from this member's register."""
     recorded_at_ms: int = 0
-    signs: Signs | None = None
+    last_renewal: LastRenewal | None = None
     is_unconfirmed: bool = False
     """Whether the holder is known only from this member's disk, so that its value may never have been chosen."""
 
     def is_unrenewed(self, register: Register, now_ms: int) -> bool:
         """Return whether no renewal of a held lease is known. A restart starts the timer of a holder that is gone."""
         value = register.value
-        if value is None or value.duration_ms is None or self.signs is None or self.term != value.term:
+        if value is None or value.duration_ms is None or self.last_renewal is None or self.term != value.term:
             return False
-        return now_ms > max(self.signs.renewed_ms, self.signs.renewal_in(register)) + value.duration_ms
+        return now_ms > max(self.last_renewal.renewed_ms, self.last_renewal.renewal_in(register)) + value.duration_ms
 
 
 class ChosenValues:
@@ -103,7 +103,7 @@ class ChosenValues:
         view.holder = value.holder
         view.ended = "released" if value.holder is None or is_released else ""
         view.ended_at_ms = self._now_ms()
-        view.signs = None if view.ended else Signs(copied_ms=self._now_ms())
+        view.last_renewal = None if view.ended else LastRenewal(copied_ms=self._now_ms())
         view.is_unconfirmed = not view.ended
 
     def record(self, name: str, ballot: Ballot, value: Value, reason: str) -> None:
@@ -128,10 +128,14 @@ class ChosenValues:
         if correction is not None and value.term > view.term and not correction.is_live(self._now_ms()):
             # The next term has begun before a majority could confirm the expiry. If this node was away and has missed
             # that beginning too, the holder may as well have released the lease.
-            if is_next or self._has_seen_last_renewal(view.signs):
+            if is_next or self._has_seen_last_renewal(view.last_renewal):
                 self.expired(name, view.term, correction)
-        elif is_next and (signs := view.signs) is not None and self._has_run_out(view, signs, correction):
-            renewed_ms = None if signs.renewed_ms == UNSEEN else signs.renewed_ms
+        elif (
+            is_next
+            and (last_renewal := view.last_renewal) is not None
+            and self._has_run_out(view, last_renewal, correction)
+        ):
+            renewed_ms = None if last_renewal.renewed_ms == UNSEEN else last_renewal.renewed_ms
             self.ended(name, view.term, "expired", renewed_ms, is_late=True)
         self._on_recorded(name)
         before = view.term
@@ -162,20 +166,22 @@ class ChosenValues:
     def expired(self, name: str, term: int, timer: Register) -> None:
         """Record that a term has expired with ``timer``, which counts only if no renewal has been noted."""
         view = self._view(name)
-        renewed_ms = view.signs.renewed_ms if view.signs is not None else UNSEEN
+        renewed_ms = view.last_renewal.renewed_ms if view.last_renewal is not None else UNSEEN
         since_ms = timer_start_ms(timer) if renewed_ms == UNSEEN else renewed_ms
-        self.ended(name, term, "expired", since_ms, is_late=not self._has_seen_last_renewal(view.signs))
+        self.ended(name, term, "expired", since_ms, is_late=not self._has_seen_last_renewal(view.last_renewal))
 
-    def note_renewal(self, view: View, register: Register) -> Signs:
+    def note_renewal(self, view: View, register: Register) -> LastRenewal:
         """Note the last renewal of the local register, before another term overwrites it. Return the term's signs."""
-        view.signs = self._add_renewal(view.signs or Signs(), view, register)
-        return view.signs
+        view.last_renewal = self._add_renewal(view.last_renewal or LastRenewal(), view, register)
+        return view.last_renewal
 
-    def _add_renewal(self, signs: Signs, view: View, register: Register) -> Signs:
+    def _add_renewal(self, last_renewal: LastRenewal, view: View, register: Register) -> LastRenewal:
         if register.value is not None and register.value.term == view.term:
-            signs.own_ms = max(signs.own_ms, self.absence.sent_ms(signs.renewal_in(register), view.recorded_at_ms))
-            signs.renewed_ms = max(signs.renewed_ms, signs.own_ms)
-        return signs
+            last_renewal.own_ms = max(
+                last_renewal.own_ms, self.absence.sent_ms(last_renewal.renewal_in(register), view.recorded_at_ms)
+            )
+            last_renewal.renewed_ms = max(last_renewal.renewed_ms, last_renewal.own_ms)
+        return last_renewal
 
     def silent_ms(self, key: str, term: int, register: Register | None) -> int | None:
         """Return the time since a term was last renewed, or None if this node may have missed that renewal.
@@ -186,14 +192,14 @@ class ChosenValues:
         if view is None or register is None or register.value is None or not view.term == register.value.term == term:
             return None
         # A copy, because a client's question must not change what this node reports later.
-        signs = self._add_renewal(copy(view.signs or Signs()), view, register)
-        return self._now_ms() - signs.renewed_ms if self._has_seen_last_renewal(signs) else None
+        last_renewal = self._add_renewal(copy(view.last_renewal or LastRenewal()), view, register)
+        return self._now_ms() - last_renewal.renewed_ms if self._has_seen_last_renewal(last_renewal) else None
 
     def is_behind(self, view: View) -> bool:
         """Return whether a view has not been confirmed since this node was last without a majority."""
         if view.value is not None and view.recorded_at_ms >= self.joined_ms:
             return False
-        return view.signs is None or view.signs.checked_ms < self.joined_ms
+        return view.last_renewal is None or view.last_renewal.checked_ms < self.joined_ms
 
     def resumed(self, name: str) -> None:
         """Record that a majority guards the holder of a term that was reported as ended."""
@@ -228,7 +234,7 @@ class ChosenValues:
             view.term = term
             view.holder = holder
             view.history = None
-            view.signs = Signs(copied_ms=self._now_ms())
+            view.last_renewal = LastRenewal(copied_ms=self._now_ms())
             view.ended = "released" if holder is None else ""
             view.ended_at_ms = self._now_ms()
             self._emit(name, view, kind="resync", holder=holder)
@@ -374,15 +380,17 @@ class ChosenValues:
         self.corrections.pop(name, None)
         self.names.removed(name)
 
-    def _has_seen_last_renewal(self, signs: Signs | None) -> bool:
-        return signs is not None and signs.own_ms != UNSEEN and signs.own_ms >= self.absence.back_ms
+    def _has_seen_last_renewal(self, last_renewal: LastRenewal | None) -> bool:
+        return (
+            last_renewal is not None and last_renewal.own_ms != UNSEEN and last_renewal.own_ms >= self.absence.back_ms
+        )
 
-    def _has_run_out(self, view: View, signs: Signs, correction: Register | None) -> bool:
+    def _has_run_out(self, view: View, last_renewal: LastRenewal, correction: Register | None) -> bool:
         """Return whether a term has expired unnoticed, given that the next one begins now."""
         # Old renewals have started the timers when the majority returned.
         is_due = view.value is not None and abs(self._now_ms() - expiry(view.value, self.joined_ms)) <= SETTLE_MS
-        is_silent = UNSEEN < signs.renewed_ms <= self.absence.left_ms
-        return (is_due and is_silent) or signs.is_overdue(is_corrected=correction is not None)
+        is_silent = UNSEEN < last_renewal.renewed_ms <= self.absence.left_ms
+        return (is_due and is_silent) or last_renewal.is_overdue(is_corrected=correction is not None)
 
     def _begin(self, name: str, view: View, value: Value, reason: str) -> None:
         leaderless_ms: int | None = 0 if reason == "transferred" else None
@@ -401,7 +409,7 @@ class ChosenValues:
         view.term = value.term
         view.holder = value.holder
         view.ended = ""
-        view.signs = None
+        view.last_renewal = None
         self._count_grant(name, reason)
         self._emit(name, view, kind=kind, holder=value.holder, leaderless_ms=leaderless_ms, late_ms=late_ms)
 
@@ -418,8 +426,8 @@ class ChosenValues:
     ) -> None:
         now_ms = self._now_ms()
         late_ms = 0
-        if kind == "released" and term == view.term and view.signs and view.signs.given_up_ms is not None:
-            renewed_ms, late_ms, is_late = view.signs.given_up_ms, now_ms - view.signs.given_up_ms, False
+        if kind == "released" and term == view.term and view.last_renewal and view.last_renewal.given_up_ms is not None:
+            renewed_ms, late_ms, is_late = view.last_renewal.given_up_ms, now_ms - view.last_renewal.given_up_ms, False
         elif kind == "released":
             # The release may have waited for this node's return.
             is_late |= self.absence.sent_ms(now_ms, view.recorded_at_ms) < now_ms
@@ -458,7 +466,9 @@ class ChosenValues:
         # The time between two uses of a key or a seat is not a failover.
         if not split_part(name)[1]:
             self._stats.leaderless_ms += gap_ms
-            if has_seen_end or (view.ended == "expired" and view.signs and view.signs.renewed_ms != UNSEEN):
+            if has_seen_end or (
+                view.ended == "expired" and view.last_renewal and view.last_renewal.renewed_ms != UNSEEN
+            ):
                 self._stats.failover_seconds.observe(gap_ms / 1000)
         return gap_ms if has_seen_end else None
 

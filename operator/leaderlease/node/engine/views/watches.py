@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from leaderlease.node.engine.core.listed import is_hidden
+from leaderlease.node.engine.core.list_filter import is_hidden
 from leaderlease.wire.session import Transition
 
 Subscriber = Callable[[Transition], None]

@@ -30,7 +30,7 @@ from leaderlease.node.engine.lease.state import (
     Acquiring,
     Cancel,
     Confirming,
-    Lease,
+    LeaseState,
     Pause,
     PendingRelease,
     Probing,
@@ -220,7 +220,7 @@ def test_cancelling_a_granted_request_releases_the_lease_only_if_the_final_flag_
         (lease(attempt=Probing(ALICE, Cancel.FINAL)), BallotFinished(Outcome.PREEMPTED, BALLOT)),
     ],
 )
-def test_cancelling_a_request_releases_a_partially_accepted_lease(before: Lease, event: Event) -> None:
+def test_cancelling_a_request_releases_a_partially_accepted_lease(before: LeaseState, event: Event) -> None:
     for own in (LOCKED, HELD):
         assert stepped(before, event, value=own)[0].attempt == Vacating(
             PendingRelease(ALICE.nonce, ReleaseKind.RELEASED)

@@ -33,7 +33,7 @@ from leaderlease.node.engine.lease.state import (
     Acquiring,
     Cancel,
     Confirming,
-    Lease,
+    LeaseState,
     Pause,
     PendingRelease,
     Probing,
@@ -201,7 +201,7 @@ REJECTED = tenure(reacquire_ms=NOW)
         (lease(MOVED, BOB, attempt=Confirming(BOB, NEWER, BOBS)), False),
     ],
 )
-def test_ballot_is_hurried_only_while_a_holder_waits_behind_it(before: Lease, is_hurried: bool) -> None:
+def test_ballot_is_hurried_only_while_a_holder_waits_behind_it(before: LeaseState, is_hurried: bool) -> None:
     assert on(before, LOOK) == (gives(HurryBallot()) if is_hurried else NOTHING)
 
 
@@ -283,7 +283,7 @@ def test_successor_on_same_node_gets_lease_in_one_ballot() -> None:
 
 
 @pytest.mark.parametrize("before", [reading(CAROL, tenure=TENURE), lease(BOB, tenure=TENURE, attempt=BUSY)])
-def test_successor_name_is_broadcast_if_direct_transfer_is_not_possible(before: Lease) -> None:
+def test_successor_name_is_broadcast_if_direct_transfer_is_not_possible(before: LeaseState) -> None:
     expected = gives(EndTenure(TENURE, TEXT), StopTimers(BALLOTS, HELD, "bob"), DONE, tenure=None)
     assert on(before, replace(RELEASE, successor="bob")) == expected
 
@@ -465,7 +465,7 @@ def test_lease_is_idle_only_without_holder_candidates_or_pending_work() -> None:
         (lease(check_ms=NOW + 5, attempt=Probing(BOB)), NOW + 5),
     ],
 )
-def test_wakeup_timer_is_set_for_the_earliest_pending_action(before: Lease, wake_ms: int) -> None:
+def test_wakeup_timer_is_set_for_the_earliest_pending_action(before: LeaseState, wake_ms: int) -> None:
     assert stepped(before, LOOK)[0].wake_ms == wake_ms
 
 

@@ -3,9 +3,9 @@
 import pytest
 
 from leaderlease.errors import QuorumUnavailable
-from leaderlease.node.connection import Connection
+from leaderlease.node.connections.connection import Connection
+from leaderlease.node.connections.server import SessionServer
 from leaderlease.node.engine.members.changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, STEP_MS, why_divided
-from leaderlease.node.server import SessionServer
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import FollowRequest
 from leaderlease.wire.session import AcquireRequest, GoAway, own_hello

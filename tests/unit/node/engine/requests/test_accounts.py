@@ -9,6 +9,7 @@ import pytest
 
 from leaderlease.errors import ConfigError
 from leaderlease.node.config import NodeConfig, check_config
+from leaderlease.node.connections.server import SILENCE_CHECK_S
 from leaderlease.node.engine.requests.auth import (
     LEEWAY_S,
     NO_ACCOUNTS,
@@ -18,7 +19,6 @@ from leaderlease.node.engine.requests.auth import (
     Principal,
     encode_keys,
 )
-from leaderlease.node.server import SILENCE_CHECK_S
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT

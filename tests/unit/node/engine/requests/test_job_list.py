@@ -10,7 +10,7 @@ from leaderlease.node.engine.requests.freshness import CATCH_UP_MAX_MS
 from leaderlease.paxos.messages import Accept, Chosen, Release, Renew
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import MESSAGE_BYTES_MAX
-from leaderlease.wire.session.periods import FAILED, SUCCEEDED
+from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 from support.core import ALICE
 from support.jobs import ask, stored_jobs
 from support.nodes import NAME, Cluster, declare, hang_disk, holding, of_kind

@@ -9,7 +9,7 @@ from leaderlease.errors import CauseCode
 from leaderlease.node.engine.requests.auth import ADMIN, Principal
 from leaderlease.node.engine.requests.key_sets import KEYS
 from leaderlease.wire import session as wire
-from leaderlease.wire.session.periods import Recorded
+from leaderlease.wire.session.job_records import Recorded
 from support.core import ALICE
 from support.nodes import Client, Cluster
 
@@ -21,7 +21,7 @@ POD = Principal(False, "shop", "default", "web-0", "uid-0")
 def _dev(auto_sets: AutoSets = AutoSets.OF_JOBS) -> Cluster:
     cluster = Cluster()
     for node in cluster.nodes.values():
-        node.sessions.periods.sets.auto_sets = auto_sets
+        node.sessions.job_records.sets.auto_sets = auto_sets
     return cluster
 
 

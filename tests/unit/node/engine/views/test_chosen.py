@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.log_fields import ATTRIBUTE
+from leaderlease.base.log_fields import ATTRIBUTE
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, Watch
 from leaderlease.paxos.ballot import Ballot

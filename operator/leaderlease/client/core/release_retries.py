@@ -1,0 +1,58 @@
+"""Schedules further releases of a nonce that was given up while a node was out of reach (S5).
+
+That node may have proposed the nonce. The first release then finds nothing at its majority, and the value can still be
+chosen afterwards. Only the client can end it: a node cannot tell it from a lease whose holder has died.
+
+Only a nonce that no caller has chosen or seen belongs here, because a late release would end any new term of it.
+"""
+
+from typing import Final
+
+from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.deadline_timers import DeadlineTimers
+
+PAUSE_FIRST_MS: Final = 1_000
+PAUSE_LAST_MS: Final = 32_000
+"""The pauses between the releases double from the first to the last, which is about a minute in all."""
+LEFTOVERS_MAX: Final = 4_096
+"""Maximum number of nonces that are released again. Further ones get only their first release."""
+
+
+class ReleaseRetries:
+    """The nonces for which something may still be won."""
+
+    def __init__(self) -> None:
+        self._pending: dict[str, tuple[str, int]] = {}
+        """By nonce: the name of the lease, and the current pause."""
+        self._timers: DeadlineTimers[str] = DeadlineTimers()
+
+    def __contains__(self, nonce: str) -> bool:
+        return nonce in self._pending
+
+    def add(self, name: str, nonce: str, now: Instant) -> None:
+        """Schedule the releases of a nonce, unless they are scheduled already."""
+        if nonce not in self._pending and len(self._pending) < LEFTOVERS_MAX:
+            self._pause(name, nonce, PAUSE_FIRST_MS, now)
+
+    def discard(self, nonce: str, now: Instant) -> None:
+        """Cancel the releases of a nonce."""
+        if self._pending.pop(nonce, None) is not None:
+            self._timers.set(nonce, now, float("inf"))
+
+    def due_ms(self, now: Instant) -> float:
+        """Return the milliseconds until the next release, or infinity."""
+        return self._timers.due_ms(now)
+
+    def take(self, now: Instant) -> list[tuple[str, str]]:
+        """Return the name and nonce of each release that is due."""
+        due = []
+        for nonce in self._timers.take(now):
+            name, pause_ms = self._pending.pop(nonce)
+            due.append((name, nonce))
+            if pause_ms < PAUSE_LAST_MS:
+                self._pause(name, nonce, 2 * pause_ms, now)
+        return due
+
+    def _pause(self, name: str, nonce: str, pause_ms: int, now: Instant) -> None:
+        self._pending[nonce] = (name, pause_ms)
+        self._timers.set(nonce, now, pause_ms)

@@ -1,0 +1,1 @@
+"""Scheduled jobs: ``once_per``, which ``run --once-per`` shares, and ``Elector``."""

@@ -1,0 +1,237 @@
+"""Stores the record of each scheduled job. A record only rises, so any node can answer a repeated request (J1)."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from itertools import takewhile
+from typing import Final
+
+import msgspec
+
+from leaderlease.base.parsing.names import parse_name, split_part
+from leaderlease.base.parsing.times import format_rounded
+from leaderlease.base.parsing.values import refuse
+from leaderlease.errors import CauseCode, ConfigError, QuorumUnavailable, Refusal
+from leaderlease.node.engine.core.client_session import Session
+from leaderlease.node.engine.core.conclusive_reads import is_final, read_chosen
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.grants.declarations import WRITE_BACKOFF_MS, WRITE_MAX_MS, Declarations
+from leaderlease.node.engine.requests.auth import admission_refusal
+from leaderlease.node.engine.requests.key_sets import KeySets
+from leaderlease.node.engine.requests.parts import name_refusal, undeclared
+from leaderlease.node.engine.requests.refusals import Refusals
+from leaderlease.node.engine.requests.wall_clocks import WallClocks
+from leaderlease.paxos.lease import Holder, Value
+from leaderlease.wire.session import Failed, GoAway, Spec
+from leaderlease.wire.session.job_records import (
+    FAILED,
+    NO_STEP,
+    STARTS_MAX,
+    SUCCEEDED,
+    JobRecord,
+    PeriodRequest,
+    Recorded,
+)
+from leaderlease.wire.spec import PERMANENT
+
+PERIOD: Final = "p/"
+"""The prefix of the registers that hold the records."""
+AHEAD_MAX_S: Final = 300
+"""How far ahead of a node's clock a period may begin. Otherwise one wrong clock could stop a job for years."""
+STAY_MIN_MS: Final = 200
+"""How old a session must be before it is sent away. A holder that reaches no other node reconnects without a pause."""
+JOBS_MAX: Final = 1_000
+"""The most records below one declaration, and of all undeclared leases together. Nothing removes a record."""
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(JobRecord).decode
+
+
+def record_of(value: Value | None) -> JobRecord:
+    """Return the record in the value of a register."""
+    return JobRecord() if value is None else _decode(value.body)
+
+
+def raised(record: JobRecord, message: PeriodRequest, *, now_s: int, caller: str) -> JobRecord:
+    """Return the record after a request, which is the same record unless the request is above it (J1)."""
+    if message.step == NO_STEP or (message.start_s, message.step) <= record.rank:
+        return record
+    succeeded_s = now_s if message.step == SUCCEEDED else record.succeeded_s
+    return JobRecord(message.start_s, message.step, succeeded_s=succeeded_s, caller=caller)
+
+
+@dataclass(eq=False, repr=False)
+class JobRecords:
+    """Answers ``PeriodRequest``."""
+
+    driver: Driver
+    reads: Reads
+    declarations: Declarations
+    sets: KeySets
+    refusals: Refusals
+    clocks: WallClocks
+
+    def on_request(self, session: Session, message: PeriodRequest) -> None:
+        """Answer with the record, after raising it if the request says so.
+
+        Raises:
+            ConfigError: The name or the step is invalid.
+        """
+        parse_name(message.name)
+        _check_step(message)
+        until_ms = self.driver.ports.now_ms() + WRITE_MAX_MS
+
+        def on_spec(spec: Spec | None, text: str, *, is_sure: bool = False) -> None:
+            if text:
+                session.push(Failed(message.request, QuorumUnavailable.code, text))
+            elif (failure := _refusal(session, message, spec)) is None:
+                self._raise(session, message, until_ms)
+            elif is_sure:
+                self._refuse(session, message.name, failure)
+            else:  # A refusal is final for the caller, and this node's copy of the declaration may be outdated.
+                self.declarations.look_up(message.name, lambda *found: on_spec(*found, is_sure=True), is_sure=True)
+
+        def on_heard(members: set[str]) -> None:
+            if self._sends_away(session, message.request):
+                return
+            if not self.driver.quorum.is_met(members):
+                session.push(Failed(message.request, QuorumUnavailable.code, self.driver.quorum.missing(members)))
+            elif text := _why_too_early(message, now_s=self._now_s()):
+                session.push(Failed(message.request, ConfigError.code, text))
+            else:
+                self.sets.look_up(session, message.name, on_spec, is_job=True)
+
+        if message.is_of_observer:
+            self._raise(session, message, until_ms)
+        else:
+            self.clocks.learn(on_heard, is_fresh=bool(_why_too_early(message, now_s=self._now_s())))
+
+    def stored(self, prefix: str = "") -> Iterator[tuple[str, JobRecord]]:
+        """Yield this node's copies of the records whose names begin with ``prefix``. They may lag, or not be chosen."""
+        acceptor = self.driver.acceptor
+        for key in takewhile(lambda key: key.startswith(PERIOD + prefix), acceptor.keys_after(PERIOD + prefix)):
+            if (value := acceptor.registers[key].value) is not None:
+                yield key.removeprefix(PERIOD), record_of(value)
+
+    def _raise(self, session: Session, message: PeriodRequest, until_ms: int, *, has_written: bool = False) -> None:
+        """Read the chosen record, and replace exactly that one if the request is above it.
+
+        Args:
+            has_written: Whether an earlier write for this request has failed. It may have acted all the same (S19).
+        """
+        driver, name = self.driver, message.name
+
+        def on_read(reading: Reading) -> None:
+            record = record_of(reading.value)
+            wanted = raised(record, message, now_s=self._now_s(), caller=session.name)
+            if reading.state is ReadState.UNAVAILABLE:
+                code = "unknown" if has_written else QuorumUnavailable.code
+                session.push(Failed(message.request, code, driver.quorum.missing(reading.answered)))
+            elif not is_final(driver, reading):
+                try_again(has_written=has_written)
+            elif wanted == record:
+                session.push(Recorded(message.request, record))
+            elif reading.value is None and not has_written and (refusal := self._no_room(name)):
+                self._refuse(session, name, Failed.refused(message.request, refusal))
+            elif not self._sends_away(session, message.request, has_written=has_written):  # A clock can jump.
+
+                def on_written(_generation: int, code: str, _text: str) -> None:
+                    if code:
+                        try_again(has_written=True)
+                    else:
+                        session.push(Recorded(message.request, wanted))
+
+                generation = 0 if reading.value is None else reading.value.term
+                self.declarations.write(PERIOD + name, _encode(wanted), on_written, generation)
+
+        def try_again(*, has_written: bool) -> None:
+            """Begin again after another write, or one that a failed node has left half done."""
+            if driver.ports.now_ms() < until_ms and session.is_open():
+                pause_ms = 1 + driver.ports.random() * WRITE_BACKOFF_MS
+                driver.ports.call_later(
+                    pause_ms, partial(self._raise, session, message, until_ms, has_written=has_written)
+                )
+            else:
+                text = f"{name}: no majority has agreed on the record of the job within {format_rounded(WRITE_MAX_MS)}"
+                session.push(Failed(message.request, "unknown", text))
+
+        read_chosen(driver, self.reads, PERIOD + name, on_read)
+
+    def _sends_away(self, session: Session, request: int, *, has_written: bool = False) -> bool:
+        """Send the caller to another node if this node's clock is wrong (J4), and return whether it is.
+
+        A client holds the error back while it looks for a better node (S17). Without the request to leave, it would
+        stay, because this node does reach a majority.
+        """
+        warning = self.clocks.warnings().get(self.driver.member)
+        if warning is not None:
+
+            def answer() -> None:
+                session.push(Failed(request, "unknown" if has_written else QuorumUnavailable.code, warning))
+                session.push(GoAway(warning, CauseCode.REQUEST_REFUSED))
+
+            ports = self.driver.ports
+            ports.call_later(max(0, session.opened_ms + STAY_MIN_MS - ports.now_ms()), answer)
+        return warning is not None
+
+    def _refuse(self, session: Session, name: str, failure: Failed) -> None:
+        """Answer, and keep a refusal for ``why``. This caller never asks for the lease, so nothing else would."""
+        if failure.cause:
+            caller = Holder(session.name, session.principal.pod_uid, "")
+            self.refusals.add(name, caller, Refusal(failure.cause, failure.text, failure.field))
+        session.push(failure)
+
+    def _no_room(self, name: str) -> Refusal | None:
+        """Return why this node stores no record for a new job (J4), or None."""
+        parent, key = split_part(name)
+        if key:
+            count = sum(1 for _ in self.stored(f"{parent}/"))
+            owner, advice = f"{parent} has", "declare a set with another name"
+        elif self.declarations.covering(name) is None:
+            count = sum(self.declarations.covering(other) is None for other, _ in self.stored() if _is_single(other))
+            owner, advice = "undeclared leases have", "declare this lease"
+        else:
+            return None
+        if count < JOBS_MAX:
+            return None
+        text = (
+            f"{name}: {owner} the records of {JOBS_MAX:,} jobs already; {advice}. Each name keeps its record, so "
+            "put only lasting values into names, such as a tenant, and no date or ID of a request"
+        )
+        return Refusal(CauseCode.NOT_ADMITTED, text, "jobs")
+
+    def _now_s(self) -> int:
+        return self.driver.ports.wall_ms() // 1_000
+
+
+def _is_single(name: str) -> bool:
+    return not split_part(name)[1]
+
+
+def _check_step(message: PeriodRequest) -> None:
+    if not NO_STEP <= message.step <= STARTS_MAX and message.step not in (FAILED, SUCCEEDED):
+        refuse("step", message.step, f"from {NO_STEP} to {STARTS_MAX}, {FAILED} or {SUCCEEDED}")
+
+
+def _why_too_early(message: PeriodRequest, *, now_s: int) -> str:
+    if (ahead_s := message.start_s - now_s) > AHEAD_MAX_S:
+        return (
+            f"{message.name}: the caller's period begins {ahead_s:,} s ahead of the node's clock, and at most "
+            f"{AHEAD_MAX_S} s are allowed; correct the clock of the caller or of the node"
+        )
+    return ""
+
+
+def _refusal(session: Session, message: PeriodRequest, spec: Spec | None) -> Failed | None:
+    """Return the answer to a caller of a job that the declaration does not allow (J4), or None."""
+    name, principal = message.name, session.principal
+    is_pod = bool(principal.pod_uid)
+    refusal = name_refusal(name, spec, is_pod=is_pod, is_job=True)
+    if spec is None:
+        return Failed.refused(message.request, refusal or undeclared(name, is_pod=is_pod))
+    if refusal := refusal or admission_refusal(principal, name, spec):
+        return Failed.refused(message.request, refusal)
+    if spec.duration_ms is None and message.step < FAILED:
+        return Failed(message.request, ConfigError.code, f"{name} {PERMANENT}")
+    return None
