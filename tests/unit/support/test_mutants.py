@@ -12,7 +12,7 @@ from simulation.mutants.subjects import MUTANTS
 ROOT = Path(__file__).parents[3]
 SOURCE = ROOT / "operator" / "leaderlease"
 PROTOCOL = (ROOT / "docs" / "internals" / "protocol.md").read_text()
-RULES = set(re.findall(r"^(?:\| )?\*\*([A-Z]\d+)\b", PROTOCOL, re.MULTILINE))
+RULES = set(re.findall(r"^(?:#+ |(?:\| )?\*\*)([A-Z]\d+)\b", PROTOCOL, re.MULTILINE))
 HOLES = set(re.findall(r"^\| (H\d+) \|", PROTOCOL, re.MULTILINE))
 ONLY_FOR_AVAILABILITY = {"S12", "L18", "L19", "P5", "P6", "P10", "P11", "P14", "P15"}
 """The rules that protect neither exclusivity, terms nor stored data, and have no mutant."""
