@@ -16,12 +16,17 @@ def earlier_versions(text: str, current: str = __version__) -> list[str]:
 
 
 def test_no_other_page_names_an_earlier_version() -> None:
-    texts = {page: page.read_text() for page in (ROOT / "README.md", *DOCS.rglob("*.md"))}
+    texts = {page: page.read_text() for page in (ROOT / "README.md", ROOT / "bench" / "README.md", *DOCS.rglob("*.md"))}
     del texts[DOCS / "upgrade.md"]
     texts[DOCS / "internals" / "protocol.md"] = LEVELS.sub("", texts[DOCS / "internals" / "protocol.md"])
     # The comparison states which version it measured, and stays valid until it is measured again.
     texts[DOCS / "performance.md"] = re.sub(r"(?m)^Medians of .*", "", texts[DOCS / "performance.md"])
     assert {page.name: found for page, text in texts.items() if (found := earlier_versions(text))} == {}
+
+
+def test_upgrade_page_names_only_the_release_before() -> None:
+    """The steps for older releases belong in the changelog."""
+    assert len(set(earlier_versions((DOCS / "upgrade.md").read_text()))) <= 1
 
 
 def test_addresses_and_later_versions_are_not_taken_for_earlier_versions() -> None:
