@@ -1,4 +1,4 @@
-"""The ``Elector`` under real servers, used as docs/elector.md says, and judged by the logs of its jobs."""
+"""The ``Elector`` under real servers, used as docs/sdk-details.md#the-elector says, and judged by the logs of its jobs."""
 
 import signal
 
