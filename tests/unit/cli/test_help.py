@@ -32,9 +32,10 @@ def test_relative_links_are_rewritten_as_help_commands(cli) -> None:
     assert "(`leaderlease help disks`)" in cli("help", "MemberDown").out
 
 
-def test_help_hides_the_anchors_of_sections_that_have_moved(cli) -> None:
-    assert '<span id="' in manual.pages()["sidecar"].read_text()
-    assert "<span" not in cli("help", "sidecar").out
+@pytest.mark.parametrize(("topic", "page"), manual.SECTIONS.items())
+def test_topic_that_is_part_of_a_page_shows_that_page(cli, topic: str, page: str) -> None:
+    ran = cli("help", topic)
+    assert (ran.code, ran.out) == (0, manual.text_of(manual.pages()[page]))
 
 
 def test_link_whose_text_is_a_topic_is_an_alert_only_if_it_leads_to_one(tmp_path: Path) -> None:
