@@ -3,7 +3,7 @@
     make bench-lease
 
 Every side is a Deployment of two pods with the same program, tests/kubernetes/electors/programs/go/worker. All sides
-suffer each fault at the same time. Nothing else may run on the cluster or the machine. docs/performance.md explains the
+suffer each fault at the same time. Nothing else may run on the cluster or the machine. bench/README.md explains the
 rows.
 """
 

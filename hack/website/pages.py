@@ -26,9 +26,9 @@ RUNBOOKS: Final = "docs/runbooks/README.md"
 DOWNLOADS: Final = (".ipynb", ".svg")
 """The text files that are copied, like binary files. A browser would download most others, so they get a page."""
 SEARCH_WEIGHTS: Final = {
-    "docs/faq.md": 2,
+    **dict.fromkeys(("docs/faq.md", "docs/troubleshooting.md"), 2),
     **dict.fromkeys(("docs/chart.md", "docs/metrics.md", "docs/sdk-reference.md"), 0.5),
-    **dict.fromkeys(("docs/runbooks/", "docs/internals/protocol.md"), 0.3),
+    **dict.fromkeys(("docs/runbooks/", "docs/internals/"), 0.3),
     "docs/": 1,
     HOME: 1,
     "": 0.1,

@@ -49,7 +49,7 @@ ANNOTATIONS = (
     "shards=queues,billing",
     "lease=reports locks=jobs shards=queues",
 )
-"""One entry per pod. Together, the entries cover every parameter in docs/sidecar.md#add-the-sidecar but ``sidecar``, which has its own
+"""One entry per pod. Together, the entries cover every parameter in the manual but ``sidecar``, which has its own
 test.
 """
 

@@ -14,7 +14,7 @@ from compat.promises import PROMISES, changed, flat, missing
 from support.releases import ROOT
 
 CHART = ROOT / "charts" / "leaderlease"
-OTHER_PAGES = ("design", "protocol", "testing", "how-it-works", "sdk")
+OTHER_PAGES = ("design", "protocol", "testing", "how-it-works", "sdk", "sdk-details")
 """Names on these pages are not part of the operator's public interface."""
 
 

@@ -1,4 +1,4 @@
-"""Runs, checks and records one fault scenario in which no lease may be lost (the table in docs/performance.md)."""
+"""Runs, checks and records one fault scenario in which no lease may be lost (the table in bench/README.md)."""
 
 import json
 import math

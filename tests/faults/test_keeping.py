@@ -1,6 +1,6 @@
 """Tests that a healthy holder keeps its lease while a majority of nodes is available.
 
-The slow tests are the rows of a table in docs/performance.md. Their leases of 3 s need an otherwise idle machine.
+The slow tests are the rows of a table in bench/README.md. Their leases of 3 s need an otherwise idle machine.
 Each test prints its measurements and adds them to build/keeping.json.
 """
 

@@ -38,7 +38,7 @@ def test_leader_is_elected_when_the_sidecar_is_injected_with_the_cli(space: str,
     """The test runs the commands from the manual's section "Without the webhook" in a kustomization directory."""
     (tmp_path / "billing.yaml").write_bytes((EXAMPLES / "billing.yaml").read_bytes())
     (tmp_path / "kustomization.yaml").write_text("resources: [billing.yaml]\n")
-    type_in(shown("inject.md", "leaderlease inject"), tmp_path)
+    type_in(shown("sidecar-reference.md", "leaderlease inject"), tmp_path)
     injected = (tmp_path / "injected.yaml").read_text()
     template = _deployment(list(yaml.safe_load_all(injected)))["spec"]["template"]
     assert [one["name"] for one in template["spec"]["initContainers"]] == ["leaderlease"]

@@ -72,7 +72,7 @@ def download(cluster: None, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def apply_manifests(command: str, folder: Path = kube.ROOT) -> None:
     """Install without Helm, as the manual says for this version of Kubernetes."""
-    page = (DOCS / "install.md").read_text()
+    page = (DOCS / "install-options.md").read_text()
     assert command in page
     assert "`--validate=warn`" in page
     is_oldest = json.loads(kube.kubectl("get", "--raw", "/version"))["minor"] == "29"
@@ -94,7 +94,7 @@ def elect_with_release(folder: Path) -> None:
 def test_manifests_install_and_uninstall_cleanly_without_helm(blank: None) -> None:
     apply_manifests("kubectl apply -k manifests/")
     delete = "kubectl delete -k manifests/"
-    assert delete in (DOCS / "install.md").read_text()
+    assert delete in (DOCS / "install-options.md").read_text()
     type_in(delete)
     assert kube.all_objects(kube.MINE) == set()
 
@@ -110,7 +110,7 @@ def test_the_manifest_of_a_release_installs_elects_and_uninstalls(blank: None, d
 
 @pytest.mark.slow
 def test_the_chart_of_a_release_elects_with_exactly_the_locked_packages(blank: None, download: Path) -> None:
-    type_in(shown("install.md", "SHA256SUMS"), download)
+    type_in(shown("install-options.md", "SHA256SUMS"), download)
     elect_with_release(download)
     program = (kube.PROGRAMS / "installed.py").read_text()
     for target, workload in (("agent", kube.QUORUM), ("operator", kube.OPERATOR)):
@@ -187,7 +187,7 @@ def test_drill_raises_the_alert_and_keeps_the_leader(first_steps: int, tmp_path:
 def test_files_for_a_bug_report_are_written_and_have_no_private_key(first_steps: int, tmp_path: Path) -> None:
     kube.until("the next pod leads", lambda: lease()["term"] > first_steps)
     kube.until("a ready pod leads", settled)
-    type_in(shown("bug-report.md", "kubectl version"), tmp_path)
+    type_in(shown("troubleshooting.md", "kubectl version"), tmp_path)
     for file in tmp_path.iterdir():
         assert file.read_text(), file
         assert "PRIVATE KEY" not in file.read_text(), file
@@ -197,7 +197,7 @@ def test_files_for_a_bug_report_are_written_and_have_no_private_key(first_steps:
 def test_documented_commands_for_upgrading_and_reading_the_cluster_uid_succeed(first_steps: int) -> None:
     """Tools that render the chart themselves need the cluster UID."""
     assert kube.get("leaderquorum", "default")["spec"]["clusterUID"] in type_in(
-        shown("install.md", "{.spec.clusterUID}")
+        shown("install-options.md", "{.spec.clusterUID}")
     )
     type_in(shown("upgrade.md", "helm upgrade"))
 

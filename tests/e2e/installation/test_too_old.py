@@ -127,7 +127,7 @@ def test_chart_stops_the_upgrade_and_the_documented_steps_continue_the_terms(wit
     list_old_sidecars = shown("../CHANGELOG.md", "awk")
     listed = type_in(list_old_sidecars)
     assert all(f"{app.namespace}/{pod['metadata']['name']} " in listed for pod in app.pods())
-    prepare, restart, finish = shown("upgrade.md", "updateStrategy.type=OnDelete").splitlines()
+    prepare, restart, finish = shown("../CHANGELOG.md", "updateStrategy.type=OnDelete").splitlines()
     type_in(f"{prepare} --set images.agent.tag={kube.TAG},images.operator.tag={kube.TAG}")
     type_in(restart)
     kube.until_nodes_run(__version__)

@@ -34,7 +34,7 @@ def crowd_keeps_leases(crowd: Crowd) -> Iterator[None]:
 
 def scale(replicas: int) -> None:
     """Set the desired number of members."""
-    type_in(kubernetes_command("resize.md", "--replicas=5").replace("=5", f"={replicas}"))
+    type_in(kubernetes_command("sizing.md", "--replicas=5").replace("=5", f"={replicas}"))
 
 
 def resize(replicas: int) -> None:
@@ -98,7 +98,7 @@ def test_helm_upgrade_resizes_quorum_under_load_without_restarting_nodes() -> No
     before = pods()
     for replicas in (5, 3):
         for words in ("helm upgrade", "kubectl wait"):
-            type_in(kubernetes_command("resize.md", words).replace("=5", f"={replicas}"))
+            type_in(kubernetes_command("sizing.md", words).replace("=5", f"={replicas}"))
         until_members(replicas)
     assert pods() == before
 

@@ -68,7 +68,7 @@ def test_programs_run_from_the_output_of_inject(singletons: Singletons, tmp_path
         yaml.safe_dump_all([*map(singletons.lease, ALL), *map(singletons.workload, ALL)])
     )
     (tmp_path / "kustomization.yaml").write_text("resources: [programs.yaml]\n")
-    type_in(shown("inject.md", "leaderlease inject"), tmp_path)
+    type_in(shown("sidecar-reference.md", "leaderlease inject"), tmp_path)
     bodies = list(yaml.safe_load_all((tmp_path / "injected.yaml").read_text()))
     written = {
         body["metadata"]["name"]: body["spec"]["template"]["spec"] for body in bodies if "template" in body["spec"]

@@ -185,9 +185,10 @@ async def main() -> None:
 
 def documented_programs(folder: Path) -> list[Path]:
     """Write the manual's Python snippets to ``folder``. Return the paths of the snippets and example programs."""
-    pages = [(ROOT / "docs" / name).read_text() for name in ("sdk.md", "fencing.md")]
+    pages = [(ROOT / "docs" / name).read_text() for name in ("sdk.md", "sdk-details.md", "fencing.md")]
     for number, text in enumerate(PROGRAM.findall("\n".join(pages))):
-        (folder / f"program_{number}.py").write_text(text)
+        if "# prices.py" not in text:  # like the recipes for schedulers, it has no annotations
+            (folder / f"program_{number}.py").write_text(text)
     (folder / "signatures.py").write_text(SIGNATURES)
     examples = ("starlette_app", "threads", "gunicorn_app", "fenced_service", "leader_only_server", "cashier", "bank")
     return [*folder.glob("*.py"), *(RECIPES / f"{name}.py" for name in examples)]

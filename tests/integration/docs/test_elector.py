@@ -1,4 +1,4 @@
-"""The ``Elector`` under real servers, used as docs/sdk-details.md#the-elector says, and judged by the logs of its jobs."""
+"""The ``Elector`` under real servers, used as docs/sdk-details.md says, and judged by the logs of its jobs."""
 
 import signal
 
@@ -82,7 +82,7 @@ SERVERS = {
     "hypercorn": Server("main.py", FASTAPI, "hypercorn main:app", processes=1, path="/docs"),
     "script": Server("prices.py", SCRIPT, "python prices.py", processes=1),
 }
-LOOP = Server("prices.py", block("elector.md", "python", "# prices.py"), "python prices.py", processes=1)
+LOOP = Server("prices.py", block("sdk-details.md", "python", "# prices.py"), "python prices.py", processes=1)
 
 
 def start_long_job(project: Project, name: str, replicas: int = 2) -> Job:

@@ -82,7 +82,7 @@ def test_documented_kustomization_overrides_every_image(tmp_path: Path) -> None:
     """The sidecar image is set in an environment variable, which kustomize's ``images`` field does not change."""
     require(shutil.which("kubectl"), "no kubectl")
     shutil.copytree(ROOT / "manifests", tmp_path / "manifests")
-    (tmp_path / "kustomization.yaml").write_text(block("install.md", "yaml", "newName"))
+    (tmp_path / "kustomization.yaml").write_text(block("install-options.md", "yaml", "newName"))
     done = subprocess.run(["kubectl", "kustomize", str(tmp_path)], capture_output=True, text=True, check=True)
     images = re.findall(r"\S*leaderlease/(?:agent|operator):\S+", done.stdout)
     assert len(images) == 7

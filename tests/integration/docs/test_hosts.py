@@ -210,7 +210,7 @@ def test_documented_drill_shows_what_the_page_says_and_a_bug_report_has_no_nonce
             hosts.nodes[2].stop()
             ((status, (line,)),) = transcript(drill)
             hosts.wait_for(line, status)
-            report = shown("bug-report.md", "leaderlease version").replace("shop/billing", "shop/drill")
+            report = shown("troubleshooting.md", "leaderlease version").replace("shop/billing", "shop/drill")
             hosts.run(report.partition("journalctl")[0])
             (nonce,) = re.findall(r'"nonce": "(\w+)"', hosts.run(f"{get} -o json"))
             assert not any(

@@ -1,4 +1,4 @@
-"""Runs the recipe for the leader's address in docs/concepts.md as printed, with only the ports and hosts changed."""
+"""Runs the recipe for the leader's address in docs/recipes.md as printed, with only the ports and hosts changed."""
 
 import os
 import shlex
@@ -18,7 +18,7 @@ from support.sidecars import ask
 from support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("quorum")
-START, ASK_SIDECAR, ASK_QUORUM = block("concepts.md", "sh", "--identity").splitlines()
+START, ASK_SIDECAR, ASK_QUORUM = block("recipes.md", "sh", "--identity").splitlines()
 FIRST, SECOND = "10.0.0.5:8080", "[fd00::6]:8080"
 """These are only names. Nothing connects to them."""
 

@@ -16,7 +16,9 @@ from unit.docs.test_pages import DOCS, example_ids
 EXAMPLE_TIMEOUT_S = 60
 
 
-PROGRAMS = [example for example in example_ids() if example[0] in ("docs/sdk.md", "docs/fencing.md")]
+PAGES = ("docs/sdk.md", "docs/sdk-details.md", "docs/fencing.md")
+PROGRAMS = [(page, number, text) for page, number, text in example_ids() if page in PAGES and "# prices.py" not in text]
+"""``prices.py`` never ends, so ``test_elector.py`` runs it."""
 
 
 @pytest.fixture(scope="module")

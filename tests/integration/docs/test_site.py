@@ -24,9 +24,10 @@ FIRST_RESULTS = {
     "QuorumLost": "runbooks/QuorumLost/",
     "--gate-writes": "write-gate/",
     "semaphore": "locks/",
-    "service discovery": "concepts/",
+    "service discovery": "recipes/",
     "multi-cluster": "hosts/",
     "sidecar": "sidecar/",
+    "node CrashLoopBackOff": "troubleshooting/",
     "permanent lock": "permanent-locks/",
 }
 ANSWERS = {
@@ -36,7 +37,6 @@ ANSWERS = {
     "TTL": "lease timeout",
     "golang client": "client library",
     "slow failover": "failover slow",
-    "node CrashLoopBackOff": "of a quorum node",
     "my job ran twice": "job run twice",
 }
 """Questions as people type them, and words from the heading in faq.md that must be the first result."""

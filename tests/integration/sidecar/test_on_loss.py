@@ -1,4 +1,4 @@
-"""The example for handling a lost lease, run exactly as it appears in docs/sidecar.md."""
+"""The example for handling a lost lease, run exactly as it appears in docs/sidecar-reference.md."""
 
 import os
 import signal
@@ -13,7 +13,7 @@ from support.waiting import until
 
 def says(sidecar: Sidecar) -> str:
     environment = {**os.environ, "LEADERLEASE_FILE": str(sidecar.file)}
-    command = [sys.executable, "-S", "-c", block("sidecar.md", "python", "may_act")]
+    command = [sys.executable, "-S", "-c", block("sidecar-reference.md", "python", "may_act")]
     return subprocess.run(command, env=environment, check=True, capture_output=True, text=True).stdout.strip()
 
 

@@ -32,7 +32,7 @@ def limited(api: ApiServer) -> Iterator[None]:
     """The policy as printed, and the older LeaderLease ``long``, which exceeds both limits."""
     if api.version < (1, 30):
         pytest.xfail("admission policies need Kubernetes 1.30")
-    policy = block("shared-clusters.md", "yaml", "leaderlease-durations")
+    policy = block("security.md", "yaml", "leaderlease-durations")
     api.request("POST", PATH, lease(LONG, "long"))
     kubectl(api, "apply", "-f", "-", stdin=policy)
     try:

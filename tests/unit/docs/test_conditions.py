@@ -12,7 +12,7 @@ from leaderlease.errors import CauseCode
 from support.manual import DOCS
 
 CODE = re.compile(r"(?:[A-Z]+[a-z]+)+[A-Z]*")
-PAGES = ("conditions.md", "inject.md", "lease-endpoint.md", "shared-clusters.md")
+PAGES = ("conditions.md", "sidecar-reference.md", "lease-endpoint.md", "security.md")
 """The reference, and the pages to which it leaves the Events of pods and the reasons of Sealed and WriteFailed."""
 OTHER_REASONS = {"Invalid", "Unknown"}
 """These belong to a refusal of the webhook, and to ``status.history``."""

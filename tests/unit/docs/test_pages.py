@@ -16,7 +16,7 @@ from leaderlease.cli.plugin.commands import root as plugin
 
 ROOT = Path(__file__).parents[3]
 DOCS = ROOT / "docs"
-PAGES = sorted([ROOT / "README.md", *DOCS.rglob("*.md")])
+PAGES = sorted([ROOT / "README.md", ROOT / "bench" / "README.md", *DOCS.rglob("*.md")])
 INDEX = ROOT / "README.md"
 
 FENCE = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```", re.MULTILINE | re.DOTALL)
@@ -41,11 +41,10 @@ def fences(page: Path) -> Iterator[tuple[str, str]]:
 
 
 def slugs(page: Path) -> set[str]:
-    """Return the anchors that GitHub generates from a page's headings, and those left by sections that have moved."""
+    """Return the anchors that GitHub generates from a page's headings."""
     text = FENCE.sub("", page.read_text())
     plain = (re.sub(r"[`*]|\[([^]]*)\]\([^)]*\)", r"\1", heading).lower() for heading in HEADING.findall(text))
-    headings = {re.sub(r"[^\w\- ]", "", heading).strip().replace(" ", "-") for heading in plain}
-    return headings | set(re.findall(r'<span id="([^"]+)"></span>', text))
+    return {re.sub(r"[^\w\- ]", "", heading).strip().replace(" ", "-") for heading in plain}
 
 
 def commands(page: Path, pattern: re.Pattern[str] = COMMAND) -> Iterator[str]:

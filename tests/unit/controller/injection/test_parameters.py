@@ -80,7 +80,7 @@ def test_injected_arguments_produce_expected_sidecar_configuration() -> None:
 
 
 def test_manual_lists_exactly_the_annotations_that_injection_knows() -> None:
-    page = (Path(__file__).parents[4] / "docs/sidecar.md#add-the-sidecar").read_text()
+    page = (Path(__file__).parents[4] / "docs/sidecar-reference.md").read_text()
     rows = page.partition("| `leaderlease.dev/...` |")[2].partition("\n\n")[0].splitlines()[2:]
     assert {name for row in rows for name in re.findall(r"`(.+?)`", row.split("|")[1])} == KNOWN
 
