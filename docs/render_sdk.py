@@ -20,7 +20,8 @@ SIGNATURE_CHARS_MAX: Final = 80
 HEAD: Final = """\
 # SDK reference
 
-This page lists every public name of the Python package. The [SDK guide](sdk.md) has examples.
+This page lists every public name of the Python package. The [SDK guide](sdk.md) and [its details](sdk-details.md) \
+have examples.
 
 ## What is public
 

@@ -286,7 +286,7 @@ webhook:
   enabled: true
   # -- Port of the webhook, which the API server must reach.
   port: 9443
-  # -- Defaults for the injection annotations of pods, without their prefix, such as {resources-limits-cpu: 100m}.
+  # -- Defaults for some injection annotations of pods, without their prefix, such as {resources-limits-cpu: 100m}.
   defaults: {}
   # -- While the operator is unavailable, Ignore lets pods start without a sidecar. Fail keeps them from starting.
   failurePolicy: Ignore

@@ -37,7 +37,7 @@ class Holder(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The identity of a holder or candidate.
 
     Attributes:
-        name: A display name, which need not be unique.
+        name: The holder's identity, which need not be unique.
         pod_uid: The Kubernetes pod UID, or an empty string.
         nonce: 32 random hexadecimal digits, generated once per campaign. Holders are compared only by nonce.
     """

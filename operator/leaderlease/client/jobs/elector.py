@@ -25,7 +25,7 @@ class Elector:
 
     Args:
         name: The lease name, as ``namespace/name``.
-        identity: This candidate's display name. Defaults to ``POD_NAME``, or else to the host name and process ID.
+        identity: This candidate's name. Defaults to ``POD_NAME``, or else to the host name and process ID.
         duration: The duration of a lease that is not declared. It does not limit how long a job may take.
         endpoints: The node addresses. See :func:`leaderlease.connect` for this and the other options. ``wait`` has no
             effect, because the candidate never stops trying.
