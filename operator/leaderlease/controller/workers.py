@@ -49,7 +49,8 @@ async def _reconcile(replica: Replica, key: QueueKey) -> float | None:
     await asyncio.sleep(replica.api.pause_s)
     if (rest_s := replica.api.pause_s) > 0:
         return rest_s
-    # The key is dropped. It is queued again when its namespace is listed, or this replica may write.
+    # Unless a standby must route traffic, the key is dropped. It is queued again when its namespace is listed, or this
+    # replica may write.
     may_write = replica.leadership.can_write_status()
     if not replica.lists.is_listed(namespace) or not (may_write or replica.stand_in.is_needed(key)):
         return None
