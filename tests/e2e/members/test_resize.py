@@ -155,7 +155,7 @@ def test_resized_quorum_keeps_its_size_after_recovery_from_lost_disks(deploy: De
     leader = app.may_lose()
     lose_disks(0, 2, 4)
     kube.until("the majority is lost", lambda: kube.quorum_condition("Available") == "False")
-    type_in(kubernetes_command("disks.md", "give-up"))
+    type_in(kubernetes_command("disks.md", "give-up=$("))
     assert app.journal.next_reign(leader.term).term >> 40 == (leader.term >> 40) + 1
     until_members(5)
     assert quorum()["status"]["epoch"] == 1
