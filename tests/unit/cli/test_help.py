@@ -32,10 +32,13 @@ def test_relative_links_are_rewritten_as_help_commands(cli) -> None:
     assert "(`leaderlease help disks`)" in cli("help", "MemberDown").out
 
 
-@pytest.mark.parametrize(("topic", "page"), manual.SECTIONS.items())
-def test_topic_that_is_part_of_a_page_shows_that_page(cli, topic: str, page: str) -> None:
-    ran = cli("help", topic)
-    assert (ran.code, ran.out) == (0, manual.text_of(manual.pages()[page]))
+@pytest.mark.parametrize("topic", manual.SECTIONS)
+def test_topic_that_is_a_section_shows_only_that_section_and_names_its_page(cli, topic: str) -> None:
+    page, heading = manual.SECTIONS[topic]
+    title, *body, last = cli("help", topic).out.splitlines()
+    assert (title, last) == (f"# {heading}", f"This is a part of `leaderlease help {page}`.")
+    assert any(body)
+    assert [line for line in body if line.startswith("## ")] == []
 
 
 def test_link_whose_text_is_a_topic_is_an_alert_only_if_it_leads_to_one(tmp_path: Path) -> None:

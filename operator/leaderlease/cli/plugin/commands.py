@@ -35,8 +35,8 @@ from leaderlease.version import __version__
 PROGRAM: Final = "kubectl leaderlease"
 RESIZED: Final = "the operator adds and removes members, and would undo this change; resize the quorum with `{}`"
 LEFT_TO_THE_OPERATOR: Final = {
-    "add": f"{RESIZED} (see `leaderlease help sizing`)",
-    "remove": f"{RESIZED} (see `leaderlease help sizing`)",
+    "add": f"{RESIZED} (see `leaderlease help resize`)",
+    "remove": f"{RESIZED} (see `leaderlease help resize`)",
     "recover": "the operator restarts the nodes for a recovery; `{}` prints the command that starts it "
     "(see `leaderlease help disks`)",
 }
