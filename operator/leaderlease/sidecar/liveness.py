@@ -43,7 +43,7 @@ A larger read would make the kernel also scan the connections of the entire host
 """
 
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("leaderlease.sidecar.signs")  # users filter logs by this name
 
 
 async def poll[News](worker: Worker, look: Callable[[], News | None]) -> News:

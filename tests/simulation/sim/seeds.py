@@ -80,7 +80,7 @@ FOUND = {
     389: "false alarm: a node renewed, under a new ballot, the term that it had won for a client that had left",
     30934270243: "false alarm: two members with restored disks used the number of an earlier renewal again",
     30934270441: "a frame with a damaged length swallowed a member's answers, which still counted as signs of life "
-    "(node/test_connection.py::test_data_after_a_damaged_length_is_no_lasting_sign_of_life)",
+    "(node/connections/test_connection.py::test_data_after_a_damaged_length_is_no_lasting_sign_of_life)",
     587: "a read from before a grant ended the permanent lock in a node's view "
     "(rules/test_wrong_no.py::test_s18_read_from_before_a_grant_does_not_end_it_in_the_view)",
     1010908918: "a read called a permanent lock vacant, although only one member had its end "

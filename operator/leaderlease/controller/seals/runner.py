@@ -230,13 +230,11 @@ class Seals:
                 self.queue.add(QueueKey.lease(*key))
         if isinstance(answer, StepFailed):
             logger.debug("%s: could not %s: %s", view.name, state.step.value, answer.message, extra=about(view.name))
-        elif (entry := self.cache.lease(key)) is not None and (
-            change_signal := news_of(state, view, entry.body)
-        ) is not None:
-            level = logging.WARNING if change_signal["type"] == "Warning" else logging.INFO
-            logger.log(level, "%s: %s", view.name, change_signal["note"], extra=about(view.name))
+        elif (entry := self.cache.lease(key)) is not None and (news := news_of(state, view, entry.body)) is not None:
+            level = logging.WARNING if news["type"] == "Warning" else logging.INFO
+            logger.log(level, "%s: %s", view.name, news["note"], extra=about(view.name))
             with contextlib.suppress(NotLeading):
-                await self.writer.submit(QueueKey.lease(*key), Post(change_signal))
+                await self.writer.submit(QueueKey.lease(*key), Post(news))
 
 
 def news_of(state: State, view: View, body: Json) -> Json | None:

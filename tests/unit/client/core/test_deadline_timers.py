@@ -1,4 +1,4 @@
-"""Alarms driven by two clocks (``client/core/deadline_timers.py``) never fire late, and use bounded memory (H31)."""
+"""Timers driven by two clocks (``client/core/deadline_timers.py``) never fire late, and use bounded memory (H31)."""
 
 import random
 
