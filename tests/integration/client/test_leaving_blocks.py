@@ -5,6 +5,7 @@ The node is real, and the clients' clock moves only when a test moves it.
 
 import asyncio
 import contextlib
+import logging
 import threading
 import uuid
 from collections.abc import Callable
@@ -211,6 +212,7 @@ async def exit_beside(block: Block) -> None:
 async def test_h23_allowed_time_goes_to_nobody_else_unless_the_work_has_ended(
     admin, monkeypatch, caplog, kind, way, duration, outcome
 ):
+    caplog.set_level(logging.INFO, "leaderlease.lease")  # A planned handover is no warning.
     clock = StoppedClock(monkeypatch)
     name = f"shop/{uuid.uuid4()}"
     admin.declare(name, duration=duration, shards=int(kind.endswith("shards")))
