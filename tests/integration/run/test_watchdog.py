@@ -31,7 +31,7 @@ from leaderlease.run.watchdog import _Watchdog
 read, write = os.pipe()
 os.set_inheritable(write, True)
 if os.fork() == 0:
-    watchdog = _Watchdog(socket.socketpair()[0], sys.argv[1:])
+    watchdog = _Watchdog(socket.socketpair()[0], sys.argv[1:], os.environ)
     if os.fork() == 0:
         while os.getppid() == watchdog._pid:
             time.sleep(0.001)
@@ -44,9 +44,9 @@ os.read(read, 1)
 
 def _run(script: str, file: Path) -> str:
     orders = ("sh", "-c", f"trap '' TERM; echo ran > {file}")
-    return subprocess.run(
-        [sys.executable, "-c", script, *orders], check=True, timeout=60, capture_output=True
-    ).stdout.decode()
+    done = subprocess.run([sys.executable, "-c", script, *orders], timeout=60, capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (0, "")  # Only the text shows the failure of a forked child.
+    return done.stdout
 
 
 def test_command_does_not_start_after_its_deadline(tmp_path: Path) -> None:
