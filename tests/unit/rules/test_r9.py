@@ -1,5 +1,6 @@
 """Tests that a node leaves the quorum instead of retrying after a write, fsync or checksum failure (R9)."""
 
+import contextlib
 import sqlite3
 from pathlib import Path
 
@@ -94,12 +95,11 @@ def test_h11_node_halts_when_it_receives_two_values_for_the_same_ballot() -> Non
 
 def test_h27_failed_batch_is_not_reported_durable(tmp_path: Path) -> None:
     owner = Owner()
-    storage = owner.open(tmp_path / "data")
-    storage._connection.execute("PRAGMA query_only=ON")
-    storage.append(record("l/a", 1), lambda: pytest.fail("announced, and not durable"))
-    owner.until(lambda: owner.failures)
-    owner.run_rest()
-    storage.close()
+    with contextlib.closing(owner.open(tmp_path / "data")) as storage:
+        storage._connection.execute("PRAGMA query_only=ON")
+        storage.append(record("l/a", 1), lambda: pytest.fail("announced, and not durable"))
+        owner.until(lambda: owner.failures)
+        owner.run_rest()
 
 
 @pytest.mark.parametrize("damage", ["crc = crc + 1", "body = (SELECT body FROM entry WHERE key = 'l/b')"])
