@@ -34,7 +34,7 @@ REMOVALS = {
         Edit(
             Queries,
             "on_verify",
-            "settling.read_lease(self.driver, self.reads, LEASE + message.name, on_read, is_decided)",
+            "conclusive_reads.read_lease(self.driver, self.reads, LEASE + message.name, on_read, is_decided)",
             "self.reads.read(LEASE + message.name, lambda reading: session.push(Verified(message.request, False, 0)) "
             "if reading.state is ReadState.IN_TRANSITION else on_read(reading))",
         ),
