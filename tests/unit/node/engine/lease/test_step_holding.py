@@ -302,7 +302,8 @@ def test_failed_transfer_falls_back_to_ordinary_release() -> None:
     failed = BallotFinished(Outcome.PREEMPTED, NEWER, BOBS)
     timed, permanent = (lease(attempt=Transferring(value, BALLOTS, BOB, CALLER)) for value in (HELD, LOCKED))
     assert on(timed, failed) == gives(StopTimers(BALLOTS, HELD, "bob"), DONE, attempt=None)
-    assert on(permanent, failed) == gives(END_OF_TERM, attempt=ENDING_TERM)
+    for_bob = Vacating(replace(ENDING_TERM.release, successor="bob"))
+    assert on(permanent, failed) == gives(END_OF_TERM, attempt=for_bob)
 
 
 def test_number_of_queued_releases_is_limited() -> None:
