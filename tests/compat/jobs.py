@@ -13,6 +13,8 @@ from support.processes import Quorum
 DAY_S = 86_400
 PERIOD_S = 19_675 * DAY_S
 """The start of 2023-11-14 in UTC. Nodes refuse a period ahead of their clock, and this one is behind every clock."""
+BERLIN_TICK_S = PERIOD_S + 5_400
+"""02:30 of that day in Berlin."""
 
 
 def call_jobs(shell: Shell, *calls: str, period_s: int = PERIOD_S) -> list[str]:

@@ -1,6 +1,7 @@
 """Helpers for tests of mixed-version quorums."""
 
 import json
+import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -72,3 +73,9 @@ def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode | Node) 
 def versions(quorum: Quorum) -> list[str]:
     """Return the version that each running node reports."""
     return [node.get("/v1/quorum")[1]["version"] for node in quorum.nodes if node.is_running]
+
+
+def level_of(code: Code) -> int:
+    """Return the protocol level of a version."""
+    command = [*code.python, "-c", "from leaderlease.wire.session import LEVEL; print(LEVEL)"]
+    return int(subprocess.check_output(command, env=code.environment()))

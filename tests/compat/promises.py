@@ -1,7 +1,7 @@
 """Compares the current version with the interfaces of the latest release, and with the stored data of every release.
 
 The recordings are grouped into areas, with one JSON file per area and release. For example, the ``sdk`` area of release
-0.13.0 is stored in ``frozen/0.13.0/sdk.json``. Earlier releases keep only the areas in ``STORED``.
+0.14.0 is stored in ``frozen/0.14.0/sdk.json``. Earlier releases keep only the areas in ``STORED``.
 """
 
 import json

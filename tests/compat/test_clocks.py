@@ -32,7 +32,7 @@ def test_j4_caller_of_the_latest_release_leaves_a_late_node_and_status_warns(tmp
 
 @pytest.mark.slow
 @pytest.mark.parametrize("at", [0, 1])
-def test_j4_job_runs_beside_nodes_that_name_no_clock(tmp_path: Path, at: int) -> None:
+def test_j4_job_runs_beside_nodes_of_the_latest_release(tmp_path: Path, at: int) -> None:
     earlier = unpack(LATEST)
     with mixed_quorum(tmp_path, (CURRENT, earlier, earlier)) as quorum:
         wait_connected(quorum.nodes)

@@ -1,12 +1,14 @@
 """``leaderlease ui`` has the routes that it had in the latest release. The manual promises no keys below ``/api/``."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from compat.jobs import call_jobs
 from compat.mixed import LATEST, mixed_quorum
-from leaderlease import blocking
+from compat.shell import Shell
 from leaderlease.local.quorum import LocalQuorum
 from support.releases import unpack
 from support.ui import Tab, Ui
@@ -40,14 +42,15 @@ def test_status_code_and_media_type_of_each_route_are_backward_compatible(
     assert (reply.status, reply.headers["content-type"].partition(";")[0]) == (status, media_type), reply.text
 
 
-def test_page_shows_the_leases_of_older_nodes_and_says_that_jobs_need_an_upgrade(tmp_path: Path) -> None:
+def test_page_shows_the_leases_and_jobs_of_nodes_of_the_latest_release(tmp_path: Path) -> None:
     with (
         mixed_quorum(tmp_path, [unpack(LATEST)]) as quorum,
-        blocking.connect(quorum.endpoints) as client,
+        Shell(tmp_path, quorum.endpoints) as shell,
         Ui(tmp_path, quorum.endpoints) as ui,
     ):
-        client.declare("ui/jobs", keys=True)
+        shell.json("declare", "ui/jobs", "--keys")
+        call_jobs(shell, "ui/jobs/report=return")
         tab = Tab(ui)
         tab.until("live", lambda: "ui/jobs" in tab.leases)
-        assert "list of jobs needs an upgrade" in tab.state["leases_note"]
-        assert "list of jobs needs an upgrade" in "".join(ui.why("ui/jobs", "Healthy")["notes"])
+        assert not tab.state["leases_note"]
+        assert "ui/jobs/report" in json.dumps(ui.why("ui/jobs", "Healthy"))

@@ -143,3 +143,27 @@ def test_pod_without_a_sidecar_gets_the_same_variables_and_files(tmp_path: Path)
         **dict.fromkeys(re.findall(r'"path": "([^"]+)"', json.dumps(spec["volumes"])), "file"),
     }
     PROMISES.check("inject", "sidecar=false", found, changed("inject sidecar "))
+
+
+def test_singleton_gets_the_same_commands_variables_and_files(tmp_path: Path) -> None:
+    """Saved output of ``inject`` calls these paths in whichever image it names."""
+    pod = json.loads(manifest(""))
+    pod["spec"]["containers"][0] |= {
+        "command": ["/leaderlease/run", "redis-server"],
+        "args": ["--port", "8080"],
+        "readinessProbe": {"exec": {"command": ["redis-cli", "ping"]}, "periodSeconds": 2},
+        "livenessProbe": {"httpGet": {"port": "web", "path": "/healthz"}, "initialDelaySeconds": 5},
+        "startupProbe": {"tcpSocket": {"port": 8080}},
+        "lifecycle": {"preStop": {"exec": {"command": ["redis-cli", "save"]}}},
+    }
+    ran = Shell(tmp_path).run("inject", "--endpoints", "nodes:7400", stdin=json.dumps(pod))
+    assert ran.code == 0, ran.err
+    spec = yaml.safe_load(ran.out)["spec"]
+    (app,), (copier,) = spec["containers"], spec["initContainers"]
+    found = {
+        **{variable["name"]: variable.get("value") or variable["valueFrom"] for variable in app.pop("env")},
+        **{mount["mountPath"]: "mounted" for mount in app.pop("volumeMounts")},
+        **dict.fromkeys(re.findall(r'"path": "([^"]+)"', json.dumps(spec["volumes"])), "file"),
+        **flat({"app": app, "init": {key: copier[key] for key in ("name", "image", "command")}}),
+    }
+    PROMISES.check("inject", "singleton", found, changed("inject singleton "))

@@ -72,25 +72,13 @@ def test_j1_records_survive_a_rollback_with_a_compaction_and_new_members_and_ano
         assert quorum.ask(partial(raise_all, steps=dict.fromkeys(STEPS, 1)), 4, 3) == written
 
 
-def test_only_a_current_node_lists_jobs_and_it_does_so_beside_peers_of_the_latest_release(tmp_path: Path) -> None:
+def test_commands_of_both_versions_list_jobs_at_nodes_of_both_versions(tmp_path: Path) -> None:
     earlier = unpack(LATEST)
     with mixed_quorum(tmp_path, (CURRENT, earlier, earlier)) as quorum:
         declare_set(quorum)
-        current, old, _ = quorum.nodes
-        stop_cleanly(current)
         quorum.ask(partial(raise_all, steps=STEPS), 1, 2)
-        quorum.launch(current)
-        quorum.wait_ready()
         expected = {f"{SET}/import": "Unfinished", f"{SET}/report": "Succeeded"}
-        # ``why`` also asks the other members, so one current node is enough for it.
-        for command, node in (("get", current), ("why", old)):
-            found = Shell(tmp_path, [node.endpoint]).json(command, SET)["jobs"]
-            assert {name: job["result"] for name, job in found.items()} == expected
-
-        stop_cleanly(current)
-        shell = Shell(tmp_path, [old.endpoint])
-        for words in (("get",), ("get", SET), ("why", SET)):
-            ran = shell.run(*words, "-o", "json")
-            assert (ran.code, json.loads(ran.out)["jobs"]) == (0, None)
-            assert "needs an upgrade" in ran.out + ran.err
-        assert shell.json("why", f"{SET}/report")["reason"] == "JobSucceeded"
+        for code, node in ((earlier, quorum.nodes[0]), (CURRENT, quorum.nodes[1])):
+            ran = Shell(tmp_path, [node.endpoint]).run("get", SET, "-o", "json", code=code)
+            assert ran.code == 0, ran.err
+            assert {name: job["result"] for name, job in json.loads(ran.out)["jobs"].items()} == expected

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from compat.mixed import LATEST, PROGRAMS, mixed_quorum, run_client, stop_cleanly, versions
+from compat.mixed import LATEST, PROGRAMS, level_of, mixed_quorum, run_client, stop_cleanly, versions
 from compat.shell import Shell
 from leaderlease import NotHolder, __version__, blocking
 from leaderlease.client.queries import declare_spec
-from leaderlease.wire.session import Spec
+from leaderlease.wire.session import LEVEL, Spec
 from support.durations import LONG_LEASE
 from support.processes import Quorum, wait_connected
 from support.releases import CURRENT, unpack
@@ -106,7 +106,8 @@ def test_status_names_the_clients_of_the_latest_release_and_still_succeeds(tmp_p
         def warnings() -> list[str]:
             return [one for one in shell.json("status")["quorum"]["warnings"] if "-pod" in one]
 
-        [warning] = warnings()
-        assert ("older-pod" in warning, "current-pod" in warning) == (True, False)
+        # The next release refuses only the levels below this one.
+        expected = [(True, False)] if level_of(unpack(LATEST)) < LEVEL else []
+        assert [("older-pod" in one, "current-pod" in one) for one in warnings()] == expected
         older.kill()
         until("the warning has ended", lambda: not warnings())

@@ -1,21 +1,34 @@
-"""``once_per`` and ``run --once-per`` keep their results, and ``why`` and the metrics keep showing a job."""
+"""``once_per`` and ``run --once-per`` keep their results, and ``get``, ``why`` and the metrics keep showing jobs."""
 
 import asyncio
+import uuid
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 import time_machine
 
 import leaderlease
 from compat import metrics
-from compat.jobs import DAY_S, PERIOD_S, call_jobs
-from compat.promises import PROMISES
+from compat.jobs import BERLIN_TICK_S, DAY_S, PERIOD_S, call_jobs
+from compat.promises import PROMISES, changed
 from compat.sdk import fields
 from compat.shell import Shell
 from leaderlease import blocking
+from leaderlease.client.queries import list_jobs
 from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
 from support.sidecars import ask
+
+TICKS = {
+    ("30 2 * * *", "Europe/Berlin"): BERLIN_TICK_S,
+    ("@daily", "UTC"): PERIOD_S,
+    ("0 9 * * mon", "America/New_York"): PERIOD_S - DAY_S + 14 * 3_600,
+    ("0 0 1 * *", "Asia/Tokyo"): PERIOD_S - 13 * DAY_S - 9 * 3_600,
+    ("10-50/20 * * * *", None): PERIOD_S + DAY_S // 2 - 600,
+}
+"""The latest tick of each expression and zone at ``noon``. Records hold it, so another one repeats or skips a run."""
+TENANTS = ("acme", 42, -1, uuid.UUID(int=1), "ann@example.org", "a/b", "東京", "{x}", "k" * 129)
 
 
 @pytest.fixture(scope="module")
@@ -32,6 +45,11 @@ def noon() -> Iterator[None]:
     """Keep the calls of a test in one daily period."""
     with time_machine.travel(PERIOD_S + DAY_S // 2):
         yield
+
+
+async def names_of_jobs(quorum: LocalQuorum, prefix: str) -> set[str]:
+    async with leaderlease.connect(quorum.endpoints) as client:
+        return {job.name for job in (await list_jobs(client, prefix)).items}
 
 
 @pytest.mark.usefixtures("noon")
@@ -51,6 +69,55 @@ def test_first_call_returns_the_result_of_the_job_and_the_next_returns_none(quor
     assert plain("hello") is None
     assert plain.__wrapped__("by hand")[0] == "by hand"
     assert [asyncio.run(awaited()), asyncio.run(awaited())] == [PERIOD_S, None]
+
+
+@pytest.mark.usefixtures("noon")
+def test_period_of_a_cron_expression_begins_at_its_latest_tick(quorum: LocalQuorum) -> None:
+    def period() -> int:
+        return leaderlease.current_run().period
+
+    for number, ((when, zone), tick_s) in enumerate(TICKS.items()):
+        job = leaderlease.once_per(when, f"shop/jobs/cron-{number}", timezone=zone, endpoints=quorum.endpoints)(period)
+        assert [job(), job()] == [tick_s, None], when
+
+
+@pytest.mark.usefixtures("noon")
+def test_fields_make_one_job_for_each_value_and_its_stored_name_never_changes(quorum: LocalQuorum) -> None:
+    @leaderlease.once_per("24h", "shop/tenants/sync-{tenant}", endpoints=quorum.endpoints)
+    def sync(tenant: object) -> bool:
+        return True
+
+    @leaderlease.once_per("24h", "shop/tenants/{{of}}-{tenant.id}", endpoints=quorum.endpoints)
+    def sync_object(tenant: SimpleNamespace) -> bool:
+        return True
+
+    with blocking.connect(quorum.endpoints) as client:
+        client.declare("shop/tenants", keys=True, duration=LONG_LEASE)
+    found: dict[str, str] = {}
+    for job, tenant in (*((sync, one) for one in TENANTS), (sync_object, SimpleNamespace(id=7))):
+        assert [job(tenant), job(tenant)] == [True, None]
+        (found[repr(tenant)],) = asyncio.run(names_of_jobs(quorum, "shop/tenants/")) - {*found.values()}
+    PROMISES.check("keys", "stored names of jobs with fields", found, changed("stored name of the job of "))
+
+
+@pytest.mark.usefixtures("noon")
+def test_call_after_a_failure_raises_job_failed(quorum: LocalQuorum) -> None:
+    @leaderlease.once_per("24h", "shop/jobs/failing", endpoints=quorum.endpoints)
+    def failing() -> None:
+        raise ZeroDivisionError
+
+    with pytest.raises(ZeroDivisionError):
+        failing()
+    with pytest.raises(leaderlease.JobFailed) as raised:
+        failing()
+    found = {"code": raised.value.code, "exit_code": raised.value.exit_code}
+    PROMISES.check("codes", "JobFailed", found, changed("JobFailed "))
+
+
+def test_command_takes_a_cron_expression_and_a_zone(shell: Shell) -> None:
+    flags = ("-q", "--lease", "shop/jobs/command-cron", "--once-per", "30 2 * * *", "--timezone", "Asia/Tokyo")
+    ran = shell.run("run", *flags, "--", "printenv", "LEASE_PERIOD")
+    assert (ran.code, int(ran.out) % DAY_S) == (0, 17 * 3_600 + 1_800), ran.err
 
 
 @pytest.mark.parametrize(("code", "code_of_next"), [(0, 0), (7, 1)])
@@ -78,6 +145,19 @@ def test_json_output_of_why_for_a_job_is_backward_compatible(
     assert (answer["reason"], job["result"], job["starts"]) == (f"Job{result}", result, starts)
     assert job["period_start_ms"] == PERIOD_S * 1_000
     PROMISES.check_shape("cli.why of a job", answer)
+
+
+def test_list_of_jobs_is_backward_compatible(shell: Shell) -> None:
+    shell.json("declare", "listed/jobs", "--keys", "--duration", LONG_LEASE)
+    call_jobs(shell, "listed/jobs/a=return", "listed/jobs/b=raise", "listed/jobs/c=exit")
+    expected = {"listed/jobs/a": "Succeeded", "listed/jobs/b": "Failed", "listed/jobs/c": "Unfinished"}
+    for words in (("get",), ("get", "listed/jobs"), ("why", "listed/jobs")):
+        jobs = shell.json(*words)["jobs"]
+        assert {name: jobs[name]["result"] for name in expected} == expected
+        PROMISES.check_shape(f"cli.{' '.join(words)} jobs", [jobs[name] for name in expected])
+    table = shell.run("get", "listed/jobs").out.splitlines()
+    assert [line.split()[:2] for line in table[-4:]] == [["JOB", "RESULT"], *map(list, expected.items())]
+    assert shell.json("why", "listed/jobs/d", exit_code=77)["reason"] == "JobNotStarted"
 
 
 def test_metrics_of_a_job_are_backward_compatible(shell: Shell, quorum: LocalQuorum) -> None:

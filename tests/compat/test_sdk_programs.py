@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from compat.jobs import BERLIN_TICK_S
 from compat.promises import FROZEN, PROMISES, Problems
 from compat.shell import Shell, until_printed
 from leaderlease.local.quorum import LocalQuorum
@@ -77,10 +78,18 @@ def test_elector_from_the_latest_release_runs_and_hands_over_at_sigterm(shell: S
     assert ran.code == 0, ran.err
 
 
-def test_scheduled_job_from_the_latest_release_runs_at_its_tick(shell: Shell) -> None:
-    shell.json("declare", "shop/jobs", "--keys")
-    with running("report.py", shell) as replica:
-        until_printed(replica, "sending the report of")
+def test_scheduled_job_from_the_latest_release_runs_once_for_its_tick(shell: Shell) -> None:
+    shell.json("declare", "./jobs", "--keys")
+    shutil.copy(FOLDER / "report.py", shell.home)
+    # The tick is at night, so this calls what the scheduler would call.
+    caller = shell.home / "call.py"
+    caller.write_text(
+        "import sys, time_machine; sys.path.append('.'); import report\n"
+        "[job] = report.scheduler.get_jobs()\n"
+        f"with time_machine.travel({BERLIN_TICK_S}): job.func(); job.func()\n"
+    )
+    ran = shell.python(caller)
+    assert (ran.code, ran.out) == (0, f"sending the report of {BERLIN_TICK_S}\n"), ran.err
 
 
 def test_test_with_a_quorum_from_the_latest_release_passes(tmp_path: Path) -> None:

@@ -43,7 +43,7 @@ def test_keys_and_shards_keep_their_terms_in_a_rolling_upgrade_and_sidecars_of_b
         with blocking.connect(quorum.endpoints) as client:
             client.declare("shop/jobs", keys=True, duration=LONG_LEASE)
             client.declare(NAME, shards=4, duration=LONG_LEASE)
-        first = shell.sidecar("old", "--locks", "shop/jobs", "--shards", NAME, code=old)
+        first = shell.sidecar("old", "--locks", "shop/jobs", "--shards", NAME, "--app-port", "none", code=old)
         lock = first.ask("POST", "/v1/locks", '{"name": "jobs/a", "wait": 30}').json
         before = until_owner_of(first, 4)
 

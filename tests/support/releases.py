@@ -42,7 +42,8 @@ V0_10_0 = Release("0.10.0", commit="9a926974c00a89bbbbfe80f8046eb4242d925fe1", r
 V0_11_0 = Release("0.11.0", commit="497bdcb9f358a5d0229617b39a953231317765ac", reported_version="0.11.0")
 V0_12_0 = Release("0.12.0", commit="6918a24b99d495ec35daf55dd869565c9e5ae8b8", reported_version="0.12.0")
 V0_13_0 = Release("0.13.0", commit="be1f904320d189273d1bbfae30ba56d184189302", reported_version="0.13.0")
-RELEASES = (V0_1_0, V0_1_1, V0_10_0, V0_11_0, V0_12_0, V0_13_0)
+V0_14_0 = Release("0.14.0", commit="2ffbf3c5606229e82cf33e6bc83e295d5a2e6111", reported_version="0.14.0")
+RELEASES = (V0_1_0, V0_1_1, V0_10_0, V0_11_0, V0_12_0, V0_13_0, V0_14_0)
 """All earlier releases, oldest first."""
 
 

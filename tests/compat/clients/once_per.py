@@ -27,4 +27,12 @@ while len(runs) < 2:
 first, second = runs
 assert first.period < second.period
 assert first.term < second.term
+
+
+@leaderlease.once_per("0 0 1 1 *", "mixed/periodic/sync-{tenant}", timezone="Europe/Berlin", endpoints=sys.argv[1])
+def sync(tenant: int) -> int:
+    return tenant
+
+
+assert sync(second.term) == second.term
 print(json.dumps({"sdk": leaderlease.__file__, "term": second.term}))

@@ -12,7 +12,7 @@ def test_mails():
 
     sent = []
     with Quorum() as quorum:
-        with quorum.held_elsewhere("shop/jobs/mails"):
+        with quorum.held_elsewhere("./jobs/mails"):
             send_mails(sent.append)  # a standby sends nothing
         send_mails(send_and_lose)  # after a loss, the job stops
         assert sent == [1]

@@ -2,7 +2,7 @@
 import leaderlease
 
 
-@leaderlease.once_per("1h", "shop/jobs/mails")
+@leaderlease.once_per("0 * * * *", "./jobs/mails")
 def send_mails(send):
     for customer in (1, 2):
         leaderlease.current_run().check(need=0.5)
