@@ -80,7 +80,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: app
-          image: leaderlease/agent:0.14.0
+          image: leaderlease/agent:0.15.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, /app/app.py]
           securityContext:

@@ -40,7 +40,7 @@ spec:
       containers:
         - name: app
           # Your image, with the package leaderlease in it.
-          image: leaderlease/agent:0.14.0
+          image: leaderlease/agent:0.15.0
           imagePullPolicy: IfNotPresent
           command: [leaderlease, run, --]
           args: [python3, -u, -c, "import os, signal; print('I lead, under term', os.environ['LEASE_TERM']); signal.pause()"]

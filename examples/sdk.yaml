@@ -64,7 +64,7 @@ spec:
       containers:
         - name: app
           # Your image, with the package leaderlease in it.
-          image: leaderlease/agent:0.14.0
+          image: leaderlease/agent:0.15.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, /app/app.py]
           securityContext:

@@ -90,7 +90,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: app
-          image: leaderlease/agent:0.14.0
+          image: leaderlease/agent:0.15.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, /app/app.py]
           # The sidecar takes shards only while this port is open.

@@ -26,7 +26,7 @@ spec:
       containers:
         - name: app
           # Your image, with the package leaderlease in it.
-          image: leaderlease/agent:0.14.0
+          image: leaderlease/agent:0.15.0
           command: [python3, /app/cashier.py]
           env:
             - {name: TILL_URL, value: "http://till:8080"}
@@ -58,7 +58,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: app
-          image: leaderlease/agent:0.14.0
+          image: leaderlease/agent:0.15.0
           command: [python3, /app/fenced_service.py, "0.0.0.0:8080", /data/till.db]
           securityContext:
             allowPrivilegeEscalation: false

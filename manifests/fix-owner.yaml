@@ -8,7 +8,7 @@ spec:
     spec:
       initContainers:
         - name: fix-owner
-          image: leaderlease/agent:0.14.0
+          image: leaderlease/agent:0.15.0
           imagePullPolicy: IfNotPresent
           command: [chown, "65532:65532", /var/lib/leaderlease]
           resources:

@@ -7,10 +7,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -35,10 +35,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -61,10 +61,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -83,10 +83,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -108,10 +108,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -132,10 +132,10 @@ metadata:
   name: leaderlease-viewer
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: access
@@ -149,10 +149,10 @@ metadata:
   name: leaderlease-administrator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: access
@@ -165,10 +165,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -181,10 +181,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -197,10 +197,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -213,10 +213,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -229,10 +229,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -249,10 +249,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -264,10 +264,10 @@ data:
     metadata:
       name: "default"
       labels:
-        helm.sh/chart: leaderlease-0.14.0
+        helm.sh/chart: leaderlease-0.15.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.14.0"
+        app.kubernetes.io/version: "0.15.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         leaderlease.dev/operator: leaderlease-system
@@ -299,10 +299,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-rebalance
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -333,10 +333,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -403,10 +403,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -423,10 +423,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-view
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -443,10 +443,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-edit
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -462,10 +462,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-rebalance
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -479,10 +479,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -496,10 +496,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -515,10 +515,10 @@ metadata:
   name: leaderlease-viewer
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: access
@@ -553,10 +553,10 @@ metadata:
   name: leaderlease-administrator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: access
@@ -590,10 +590,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -624,10 +624,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -659,10 +659,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -688,10 +688,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -706,10 +706,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -724,10 +724,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -742,10 +742,10 @@ metadata:
   name: leaderlease
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: client
@@ -765,10 +765,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -792,10 +792,10 @@ metadata:
   name: leaderlease-webhook
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook
@@ -817,10 +817,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -838,10 +838,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.14.0
+        helm.sh/chart: leaderlease-0.15.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.14.0"
+        app.kubernetes.io/version: "0.15.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: rollout
@@ -861,7 +861,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: wait
-          image: leaderlease/operator:0.14.0
+          image: leaderlease/operator:0.15.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, -c]
           args:
@@ -945,7 +945,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "7f9466f48e7b5f74"}
+            - {name: ROLLOUT, value: "e47f9559a697e1da"}
           resources:
             limits:
               memory: 64Mi
@@ -965,7 +965,7 @@ spec:
             - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: done
-          image: leaderlease/operator:0.14.0
+          image: leaderlease/operator:0.15.0
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           resources:
@@ -1000,10 +1000,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -1021,16 +1021,16 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.14.0
+        helm.sh/chart: leaderlease-0.15.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.14.0"
+        app.kubernetes.io/version: "0.15.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        leaderlease.dev/config: "282d8dc5341f500f"
+        leaderlease.dev/config: "5f898f5aa507a2ed"
     spec:
       serviceAccountName: leaderlease-operator
       automountServiceAccountToken: false
@@ -1079,7 +1079,7 @@ spec:
           nodeTaintsPolicy: Honor
       containers:
         - name: operator
-          image: leaderlease/operator:0.14.0
+          image: leaderlease/operator:0.15.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -1104,7 +1104,7 @@ spec:
             - {name: LEADERLEASE_WEBHOOK_LISTEN, value: "*:9443"}
             - {name: LEADERLEASE_WEBHOOK_CERT, value: /etc/leaderlease/webhook/tls.crt}
             - {name: LEADERLEASE_WEBHOOK_KEY, value: /etc/leaderlease/webhook/tls.key}
-            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.14.0"}
+            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.15.0"}
             - {name: LEADERLEASE_INJECT_PULL_POLICY, value: IfNotPresent}
             - {name: LEADERLEASE_INJECT_DEFAULTS, value: "{}"}
             - {name: LEADERLEASE_EVICT_MISSED, value: "true"}
@@ -1169,10 +1169,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -1183,7 +1183,7 @@ metadata:
     # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "7f9466f48e7b5f74"
+    leaderlease.dev/rollout: "e47f9559a697e1da"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -1200,10 +1200,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.14.0
+        helm.sh/chart: leaderlease-0.15.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.14.0"
+        app.kubernetes.io/version: "0.15.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: node
@@ -1255,7 +1255,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: node
-          image: leaderlease/agent:0.14.0
+          image: leaderlease/agent:0.15.0
           imagePullPolicy: IfNotPresent
           args: [node]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -1358,13 +1358,13 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job is immutable, so its name changes with its content. Each revision runs it, because Helm may remove the caBundle.
-  name: leaderlease-certificates-fcc930f3
+  name: leaderlease-certificates-db5d3b65
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -1373,10 +1373,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.14.0
+        helm.sh/chart: leaderlease-0.15.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.14.0"
+        app.kubernetes.io/version: "0.15.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: certificates
@@ -1395,7 +1395,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: certificates
-          image: leaderlease/operator:0.14.0
+          image: leaderlease/operator:0.15.0
           imagePullPolicy: IfNotPresent
           args: [certificates]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -1448,10 +1448,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -1468,10 +1468,10 @@ spec:
       template:
         metadata:
           labels:
-            helm.sh/chart: leaderlease-0.14.0
+            helm.sh/chart: leaderlease-0.15.0
             app.kubernetes.io/name: leaderlease
             app.kubernetes.io/instance: leaderlease
-            app.kubernetes.io/version: "0.14.0"
+            app.kubernetes.io/version: "0.15.0"
             app.kubernetes.io/managed-by: kustomize
             app.kubernetes.io/part-of: leaderlease
             app.kubernetes.io/component: certificates
@@ -1490,7 +1490,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: certificates
-              image: leaderlease/operator:0.14.0
+              image: leaderlease/operator:0.15.0
               imagePullPolicy: IfNotPresent
               args: [certificates]
               # Show the reason for an exit in `kubectl describe pod`.
@@ -1541,10 +1541,10 @@ kind: MutatingWebhookConfiguration
 metadata:
   name: leaderlease-leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.14.0
+    helm.sh/chart: leaderlease-0.15.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/version: "0.15.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook

@@ -2,8 +2,8 @@ apiVersion: v2
 name: leaderlease
 description: Leader election and leases, decided by an embedded Paxos quorum, with the API server up or down
 type: application
-version: 0.14.0
-appVersion: 0.14.0
+version: 0.15.0
+appVersion: 0.15.0
 kubeVersion: ">=1.29.0-0"
 keywords: [leader-election, lease, paxos, distributed-lock, operator]
 annotations:

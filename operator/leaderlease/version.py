@@ -3,4 +3,4 @@
 ``make manifests`` copies the version to the Helm chart, the images and the documentation.
 """
 
-__version__ = "0.14.0"
+__version__ = "0.15.0"
