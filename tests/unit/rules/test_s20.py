@@ -176,6 +176,37 @@ def test_s20_release_that_waits_for_a_new_epoch_does_not_end_a_later_term() -> N
     _assert_still_holds(cluster, alice)
 
 
+@DURATIONS
+def test_s20_release_that_waits_for_a_majority_does_not_end_a_later_term(duration_ms: int | None) -> None:
+    cluster = Cluster()
+    holding(cluster, 2, duration_ms=duration_ms)
+    alice = _second_term(cluster, duration_ms)
+    cluster.loses = of_kind(Peek, source="1")
+    late = cluster[1].client()
+    late.tell(_release())
+    cluster.run(5_000)
+    assert [failed.code for failed in late.got(wire.Failed)] == ["quorum"]
+    _resume(cluster)
+    _assert_still_holds(cluster, alice)
+
+
+def test_s20_release_of_a_grant_that_arrives_too_late_does_not_end_a_later_term() -> None:
+    cluster = Cluster()
+    first = Program(cluster, 1)
+    campaign = first.want(ALICE, duration_ms=None)
+    cluster.run(100)
+    (granted,) = first.link.got(wire.Granted)
+    first.core.campaigns.abandon(campaign, first.now)
+    first.send()
+    cluster.run(100)
+    alice = _second_term(cluster, None)
+    first.core.receive(granted, first.now)
+    assert [type(message) for message in first.core.exchange.outgoing] == [wire.ReleaseRequest]
+    first.send()
+    cluster.run(500)
+    _assert_still_holds(cluster, alice)
+
+
 def test_s20_order_for_an_earlier_term_does_not_displace_that_for_the_holder() -> None:
     cluster = Cluster()
     holding(cluster).release(ALICE)
