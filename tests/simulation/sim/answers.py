@@ -17,12 +17,12 @@ from leaderlease.paxos.register import lease_name
 from leaderlease.wire import session as wire
 from simulation.sim import verdicts
 from simulation.sim.ledger import Ledger, Write
+from simulation.sim.orders import Orders
 from simulation.sim.truth import Moment, Truth, grant_of
 from simulation.sim.verdicts import Grant, Span
 
 if TYPE_CHECKING:
     from simulation.sim.actor import Actor
-    from simulation.sim.member import Node
     from simulation.sim.world import World
 
 RELEASED_BY_ANOTHER = "it was released"
@@ -64,6 +64,7 @@ class Answers:
     def __init__(self, world: World) -> None:
         self._world, self._counts = world, world.counts
         self.truth = Truth(world)
+        self.orders = Orders(world)
         self._ledger = Ledger(lambda text: world.referee.violated(text))
         self._calls: dict[Request, Call] = {}
         self._tries: dict[Campaign, Moment] = {}
@@ -71,10 +72,6 @@ class Answers:
         self._declared: set[tuple[str, Declared]] = set()
         self._preferring: set[str] = set()
         """The leases that were ever declared with a preference. Nodes ask their holders to step down."""
-        self._unrenewed_ms: dict[str, float] = {}
-        """By nonce: the holder's clock when another client was told that the lease is no longer renewed."""
-        self._ordered: dict[str, set[Node]] = {}
-        """By nonce: the processes of the members that ran at that time."""
 
     # --- requests --------------------------------------------------------------------------------------------
 
@@ -142,13 +139,8 @@ class Answers:
         if is_holder or held is None or held.is_permanent:
             return verdicts.of_not_held(span, nonce=nonce)
         if held.nonce == nonce:
-            self._unrenewed_ms.setdefault(nonce, self._world.referee.live_nonces[nonce].clock().boot_ms)
-            self._ordered.setdefault(nonce, self._running_members())
+            self.orders.confirmed(nonce)
         return ""
-
-    def _running_members(self) -> set[Node]:
-        members = {member.uuid for member in self._world.roster.deciding().members}
-        return {node for node in self._world.nodes.values() if node.member in members and not node.process.is_dead}
 
     def _of_declared(self, name: str, declared: Declared) -> str:
         return "" if (name, declared) in self._declared else "that was never chosen"
@@ -185,11 +177,7 @@ class Answers:
 
     def renewed(self, actor: Actor, campaign: Campaign) -> None:
         """Check that no renewal begins after another client was told that the lease is no longer renewed (S7)."""
-        told_ms = self._unrenewed_ms.get(campaign.holder.nonce)
-        # A limit of the protocol: the order is lost with a member that restarts or is replaced.
-        if told_ms is None or not self._ordered[campaign.holder.nonce] <= self._running_members():
-            return
-        if campaign.belief is not None and campaign.belief.basis.boot_ms > told_ms:
+        if self.orders.forbid(campaign):
             self._world.referee.violated(
                 f"effect: {actor.name} renews {_grant(campaign)} of {campaign.name} after its release was confirmed"
             )

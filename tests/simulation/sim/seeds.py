@@ -105,7 +105,7 @@ FOUND = {
     951043274303: "false alarm: a stranger whose hello a new epoch had made acceptable asked in that epoch",
     91231846562: "a new epoch restarted the timer of a lease that a member showed as ended, and its view stayed wrong "
     "(rules/test_f10.py::test_member_that_took_a_held_lease_for_ended_shows_its_holder_after_an_epoch_change)",
-    13: "a limit: a member that had the order of a release by nonce restarted, and the holder continued",
+    13: "a limit: a restart left a majority without the order of a release by nonce, and the holder continued",
     120: "a limit: the members that had the order of a release by nonce were replaced, and the holder continued",
     837386974891: "false alarm: a denial named the half written successor of a permanent lock, beside silent members "
     "(rules/test_ends_of_locks.py::test_denial_names_the_successor_of_a_lock_that_a_silent_member_may_have_completed)",
