@@ -1,6 +1,7 @@
 """The latest release works with the current version: as its node, as its client, and as its peer in one quorum."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from leaderlease.wire.session import LEVEL, Spec
 from support.durations import LONG_LEASE
 from support.processes import Quorum, wait_connected
 from support.releases import CURRENT, unpack
-from support.waiting import until
+from support.waiting import PATIENCE_S, until
 
 COMMANDS = ("status", "run --lease mixed/run -- true", "get mixed/run")
 
@@ -94,6 +95,24 @@ def test_every_node_of_a_mixed_quorum_grants_higher_terms_and_takes_every_kind_o
             mixed.ask(lambda client, name=name, spec=spec: declare_spec(client, name, spec), writer)
             with blocking.connect(mixed.endpoints[reader]) as client:
                 assert client.declaration(name).spec == spec
+
+
+def test_permanent_lock_goes_to_its_successor_between_older_and_current_nodes(mixed: Quorum) -> None:
+    """An older node ignores the name in the announcement of the release, and keeps the connection."""
+    with (
+        ThreadPoolExecutor(1) as pool,
+        blocking.connect(mixed.endpoints[0]) as current,
+        blocking.connect(mixed.endpoints[2]) as older,
+    ):
+        lock = current.acquire("mixed/handed", "alice", duration="never")
+        for client, successor in ((older, "bob"), (current, "carol")):
+            waiting = pool.submit(client.acquire, lock.name, successor, duration="never", timeout=PATIENCE_S)
+            until("the successor waits", lambda at=client, who=successor: who in at.get("mixed/handed").candidates)
+            lock.release(successor)
+            lock = waiting.result()
+        assert (lock.identity, lock.term) == ("carol", 3)
+    for node in mixed.nodes:
+        assert b'leaderlease_protocol_errors_total{from="peer"} 0' in node.get("/metrics")[1]
 
 
 def test_status_names_the_clients_of_the_latest_release_and_still_succeeds(tmp_path: Path) -> None:
