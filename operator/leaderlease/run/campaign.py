@@ -13,6 +13,7 @@ from leaderlease.client.election import campaign
 from leaderlease.client.jobs.job_call import JobCall
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
+from leaderlease.client.transport import pod_directory
 from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.client.waiting import NotGranted
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, OutcomeUnknown
@@ -167,7 +168,7 @@ class Campaign:
                     extra = about(name, term=info.term, holder=who)
                     text = f"{name}: waiting for the lease: {why} (term {info.term})"
                     if sidecar.competes_for(name):
-                        text += f"; {sidecar.ADVICE}"
+                        text += f"; {pod_directory.ADVICE}"
                     print_error(text, level=logging.INFO, extra=extra)
                     return
 

@@ -68,6 +68,13 @@ def parse_endpoints(endpoints: str | Sequence[str] | None) -> tuple[Endpoint, ..
     return parsed
 
 
+def advice_for(endpoints: Sequence[Endpoint]) -> str:
+    """Return what to do if none of these endpoints answers."""
+    if pod_directory.has_sidecar() and list(map(str, endpoints)) == [ENDPOINTS_DEFAULT]:
+        return pod_directory.ADVICE
+    return "check the address and make sure that the node is running"
+
+
 def _items(values: object) -> list[object]:
     if isinstance(values, bytes | bytearray) or not isinstance(values, Iterable):
         refuse_secret("endpoints", values, "a string, or a list of strings")

@@ -9,6 +9,7 @@ from typing import Final
 
 from leaderlease.base.parsing.files import read_text, shown_path
 from leaderlease.conventions import namespace
+from leaderlease.conventions.endpoint import VARIABLE_HOST
 from leaderlease.errors import ConfigError
 
 VARIABLE: Final = namespace.VARIABLE_POD_DIRECTORY
@@ -19,6 +20,15 @@ POD_UID: Final = "pod-uid"
 NAMESPACE: Final = namespace.FILE
 LEASE: Final = "lease"
 FILE_BYTES_MAX: Final = 64 << 10
+VARIABLE_FILE: Final = "LEADERLEASE_FILE"
+ADVICE: Final = (
+    'this pod has a sidecar; to use `leaderlease run` or the SDK, set the annotation leaderlease.dev/sidecar: "false"'
+)
+
+
+def has_sidecar() -> bool:
+    """Return whether this process runs in a pod that was injected with a sidecar instead of this directory."""
+    return bool(os.environ.get(VARIABLE_FILE)) and VARIABLE_HOST in os.environ and VARIABLE not in os.environ
 
 
 def find(name: str) -> Path | None:

@@ -1,4 +1,4 @@
-"""Finds a ``leaderlease run`` that would never start its command, because the pod's sidecar takes its lease.
+"""Finds a ``leaderlease run`` that would never start its command, because the pod gets a sidecar.
 
 In doubt, the pod passes. The wrapper then says the same when it starts (see ``run/sidecar.py``).
 """
@@ -10,6 +10,7 @@ from itertools import islice, pairwise
 from typing import Final
 
 from leaderlease.base.manifest.workloads import BadField, list_at
+from leaderlease.base.parsing.values import shown
 from leaderlease.controller.injection.error_fields import container_path
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.kube.pods import containers_of, lease_names, singleton_container
@@ -23,6 +24,8 @@ SCRIPT_CHARS_MAX: Final = 16 << 10
 RUNS_MAX: Final = 8
 """How many wrappers of one container are checked, for the same reason."""
 OWN_NAMESPACE: Final = frozenset({".", "$(POD_NAMESPACE)", "$POD_NAMESPACE", "${POD_NAMESPACE}"})
+WITH_VALUE: Final = frozenset({"--lease", "--identity", "--once-per", "--timezone", "--wait"})
+"""Flags whose value often comes from a variable. After any other word, a variable may stand for more options."""
 UNKNOWN: Final = "$"
 """Stands for a value that only the running container knows."""
 
@@ -31,8 +34,8 @@ def check_wrappers(pod: Json, *, namespace: str, endpoints: Collection[str]) -> 
     """Check a pod that is about to get a sidecar at the quorum with ``endpoints``.
 
     Raises:
-        BadField: A container's ``leaderlease run`` names no lease or one of the sidecar's, and no annotation says
-            what the pod is to get.
+        BadField: A container's ``leaderlease run`` names no lease or one of the sidecar's, or a key of one
+            without the nodes, and no annotation says what the pod is to get.
     """
     if not {ANNOTATION_SIDECAR, ANNOTATION_ENDPOINT}.isdisjoint(pod["metadata"].get("annotations") or ()):
         return
@@ -46,12 +49,18 @@ def check_wrappers(pod: Json, *, namespace: str, endpoints: Collection[str]) -> 
             nodes = _setting(container, words, options, "endpoints")
             is_same_quorum = not nodes or any(one in endpoints for one in nodes.replace(",", " ").split())
             if not lease or (lease in ours and is_same_quorum):
-                raise BadField(
-                    container_path(pod["spec"], container),
-                    f"container {container.get('name')!r} uses `leaderlease run`, but a sidecar would take the lease, "
-                    f'so the command would never start: set the annotation {ANNOTATION_SIDECAR}: "false" on the pod, '
-                    f"or write {MARKER} instead, which needs nothing in the image",
-                )
+                why = "a sidecar would take the lease"
+            elif not nodes and "/".join(lease.split("/")[:2]) in ours:
+                # The sidecar takes no key by itself, so a wrapper that is told where the nodes are can work.
+                why = f"beside a sidecar it would not find the nodes for {shown(lease)}"
+            else:
+                continue
+            raise BadField(
+                container_path(pod["spec"], container),
+                f"container {container.get('name')!r} uses `leaderlease run`, but {why}, so the command would never "
+                f'start: set the annotation {ANNOTATION_SIDECAR}: "false" on the pod, or write {MARKER} instead, which '
+                "needs nothing in the image",
+            )
 
 
 def _words(container: Json) -> list[str]:
@@ -92,7 +101,8 @@ def _setting(container: Json, words: Sequence[str], options: Sequence[str], name
             return value if equals else following
     variable = f"LEADERLEASE_{name.upper()}"
     # A script can set the variable, or pass more options.
-    if any(variable in word for word in words) or any(word.startswith("$") for word in options):
+    has_more = any(word.startswith("$") and last not in WITH_VALUE for last, word in pairwise(["", *options]))
+    if has_more or any(variable in word for word in words):
         return UNKNOWN
     for one in reversed(container.get("env") or ()):
         if one.get("name") == variable:

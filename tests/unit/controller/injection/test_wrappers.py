@@ -42,13 +42,15 @@ def test_wrapper_whose_lease_the_sidecar_would_take_is_refused(command: str, fie
     [
         ("leaderlease run --lease shop/other -- work", {}),
         ("leaderlease run --lease other/billing -- work", {}),
-        ("leaderlease run --lease shop/billing/key -- work", {}),
+        ("leaderlease run --lease shop/other/billing -- work", {}),
+        ("leaderlease run --lease shop/billing/key --endpoints n:7400 -- work", {}),
         ("leaderlease run --lease shop/billing --endpoints elsewhere:7400 -- work", {}),
         ("leaderlease run --lease shop/billing -- work", variable("ENDPOINTS", "elsewhere:7400")),
         ("leaderlease run -- work", variable("LEASE", "shop/other")),
         ("leaderlease run -- work", {"envFrom": [{"configMapRef": {"name": "settings"}}]}),
         ("sh -c 'LEADERLEASE_LEASE=shop/other leaderlease run -- work'", {}),
         ("sh -c 'leaderlease run $OPTIONS -- work'", {}),
+        ("sh -c 'leaderlease run --lease shop/billing/key --once $OPTIONS -- work'", {}),
         ("sh -c 'work # leaderlease run -- work'", {}),
         ("sh -c \"echo 'leaderlease run'\"", {}),
         ("work --title 'not leaderlease run -- yet'", {}),
@@ -56,6 +58,12 @@ def test_wrapper_whose_lease_the_sidecar_would_take_is_refused(command: str, fie
 )
 def test_wrapper_that_may_have_another_lease_passes(command: str, fields: dict[str, Any]) -> None:
     check(command, fields)
+
+
+@pytest.mark.parametrize("lease", ["shop/jobs/report", "./jobs/eu/$(TENANT)", "$(POD_NAMESPACE)/billing/key"])
+def test_wrapper_for_a_key_is_refused_if_it_would_not_know_the_nodes(lease: str) -> None:
+    with raises(ConfigError, "'app'", lease, "leaderlease.dev/sidecar"):
+        check(f"leaderlease run --lease '{lease}' --once-per 1h -- work", {}, locks="jobs")
 
 
 @pytest.mark.parametrize("value", ["false", "true"])
