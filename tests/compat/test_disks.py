@@ -120,7 +120,7 @@ def test_quorum_can_grant_leases_and_compact_after_an_upgrade(opened: Opened) ->
             assert lease.term == term, name
     for name, term in {"never/held": before["floor"], **opened.stored["terms"]}.items():
         # For a key or a shard, this declares its set, which keeps its kind.
-        client.declare("/".join(name.split("/")[:2]), duration="10s")
+        client.declare("/".join(name.split("/")[:2]), duration="10s", after=client.declaration(name).generation)
         with client.acquire(name, "next", timeout=PATIENCE_S) as lease:
             assert lease.term > term, name
     assert client.quorum.compact(timeout=PATIENCE_S).epoch > before["epoch"]

@@ -110,6 +110,6 @@ def test_old_nonces_still_work_and_terms_keep_increasing_after_upgrade(disks: Pa
         for name in ("locks/migration", "locks/backup", "locks/sidecar"):
             client.release(name, nonce=HOLDERS[name]["nonce"])
         for name, term in STORED["terms"].items():
-            client.declare(name, duration="10s")
+            client.declare(name, duration="10s", after=client.declaration(name).generation)
             with client.acquire(name, "next", timeout=PATIENCE_S) as lease:
                 assert lease.term > term, name

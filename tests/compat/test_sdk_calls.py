@@ -235,7 +235,7 @@ async def test_lease_can_be_declared_with_any_mode_or_preference(client: Client)
     for mode in ("Paused", "ObserveOnly"):
         assert await client.declare("sdk/modes", mode=mode) > first
     for preference in ("None", "Ordinal", "NewestReplicaSet"):
-        await client.declare("sdk/modes", preference=preference, duration="never", pods=["a"])
+        await client.declare("sdk/modes", mode="Active", preference=preference, duration="never", pods=["a"])
     PROMISES.check_shape("sdk.Spec", fields((await client.declared())["sdk/modes"]))
     assert await client.withdraw("sdk/modes") > first
     assert "sdk/modes" not in await client.declared()

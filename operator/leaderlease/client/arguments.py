@@ -91,7 +91,7 @@ class _Everybody(tuple[str, ...]):
 
 
 EVERYBODY: Final[tuple[str, ...]] = _Everybody()
-"""The default of a restriction, and its value in a declaration that was read, so that it can be declared again."""
+"""No restriction, as in a declaration that was read, so that it can be declared again."""
 
 
 def restriction(values: object, field: str) -> tuple[object, ...]:

@@ -6,8 +6,8 @@ from itertools import chain
 
 from leaderlease.base.parsing.times import format_duration
 from leaderlease.diagnosis.facts import Facts, PodFacts
-from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, Spec
+from leaderlease.wire.spec_changes import DEFAULTS
 
 
 def own(facts: Facts, *words: str) -> str:
@@ -50,7 +50,6 @@ def declare_options(spec: Spec, before: Spec | None) -> dict[str, tuple[str, ...
 
     These are all that differ from their default in either declaration, because ``declare`` refuses to omit one.
     """
-    plain = Spec(DURATION_DEFAULT_MS)
     options: dict[str, tuple[str, ...]] = {
         "duration_ms": ("--duration", format_duration(spec.duration_ms)),
         "keys": ("--keys",),
@@ -65,7 +64,7 @@ def declare_options(spec: Spec, before: Spec | None) -> dict[str, tuple[str, ...
     return {
         field: words
         for field, words in options.items()
-        if any(getattr(one, field) != getattr(plain, field) for one in (spec, before or plain))
+        if any(getattr(one, field) != getattr(DEFAULTS, field) for one in (spec, before or DEFAULTS))
     }
 
 

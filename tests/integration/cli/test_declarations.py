@@ -119,7 +119,7 @@ def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text)))
     assert ask("declarations", "--apply", "-").out == "declarations applied: 1\n"
     listed = ask("declarations")
-    assert ["piped/x", "2s", "Active", "a,", "b", "current"] in [line.split() for line in listed.out.splitlines()]
+    assert ["piped/x", "2s", "Active", "a,", "b", "current"] in [line.split()[:6] for line in listed.out.splitlines()]
     assert listed.err == ""
 
 
@@ -206,3 +206,61 @@ def test_apply_reads_every_file_and_warns_about_a_conflict(ask: Cli, endpoints: 
     assert (ran.code, "files/a" in ran.err, "files/b" in ran.err) == (0, False, True)
     with blocking.connect(endpoints) as client:
         assert [client.declaration(f"files/{name}").spec for name in "ab"] == [Spec(1_000), Spec(2_000)]
+
+
+@pytest.mark.parametrize(
+    ("before", "item", "code", "named"),
+    [
+        ({"identities": ["alice"], "lock_delay": 10}, {}, 2, ('identities: ["alice"]', "lock_delay_ms: 10000")),
+        ({"pods": ["uid"]}, {"is_carried": False}, 2, ('pods: ["uid"]',)),
+        ({"shards": 4}, {"shards": 8}, 77, ("4 shards", "8 shards")),
+    ],
+    ids=["by-hand", "shortened-export", "count"],
+)
+def test_nothing_is_applied_if_an_item_cannot_replace_its_declaration(
+    ask: Cli,
+    endpoints: str,
+    tmp_path: Path,
+    before: dict[str, Any],
+    item: dict[str, Any],
+    code: int,
+    named: tuple[str, ...],
+) -> None:
+    name, file = f"ruled/{next(iter(before))}", tmp_path / "file"
+    file.write_text(json.dumps({"items": [GOOD, {"name": name, "duration_ms": 8_000, **item}]}))
+    with blocking.connect(endpoints) as client:
+        client.declare(name, **before)
+        refused(ask("declarations", "--apply", file), code, (name, *named))
+        assert (client.declaration(name).generation, client.declared("refused/")) == (1, {})
+
+
+def test_item_changes_the_rules_that_it_names_and_keeps_the_kind(ask: Cli, endpoints: str, tmp_path: Path) -> None:
+    (tmp_path / "file").write_text("items: [{name: named/a, duration_ms: 8000, mode: Active, identities: [bob]}]")
+    with blocking.connect(endpoints) as client:
+        client.declare("named/a", keys=True, mode="Paused", identities=["alice"])
+        assert ask("declarations", "--apply", tmp_path / "file").code == 0
+        assert client.declaration("named/a").spec == Spec(8_000, identities=("bob",), keys=True)
+
+
+def test_backup_of_the_first_release_with_backups_replaces_every_rule(
+    opened: blocking.Client, ask: Cli, tmp_path: Path
+) -> None:
+    (tmp_path / "backup").write_text(
+        f"items: [{{name: {KEPT}, duration_ms: null, lock_delay_ms: 0, identities: [], mode: Active, "
+        "service_accounts: [], pods: null, source: '', renew_deadline_ms: 0, retry_period_ms: 0, preference: None, "
+        "no_failback_ms: 0, is_carried: false}]"
+    )
+    opened.declare(KEPT, **{**EVERYTHING, "lock_delay": 0, "preference": "None", "no_failback": 0})
+    assert ask("declarations", "--apply", tmp_path / "backup").code == 0
+    assert opened.declaration(KEPT).spec == Spec(None)
+
+
+def test_sdk_and_a_file_clear_replaces_only_if_they_replace_everything(
+    opened: blocking.Client, ask: Cli, tmp_path: Path
+) -> None:
+    (tmp_path / "file").write_text(f"items: [{{name: {KEPT}, duration_ms: null}}]")
+    refused(ask("declarations", "--apply", tmp_path / "file"), 2, (SERVED, "--remove replaces"))
+    with raises(ConfigError, SERVED, "after="):
+        opened.declare(KEPT, duration="never")
+    opened.declare(KEPT, duration="never", after=opened.declaration(KEPT).generation)
+    assert opened.declaration(KEPT).spec == Spec(None)

@@ -1,16 +1,19 @@
-"""``leaderlease declare`` changes only the rules that it names, at real nodes."""
+"""``leaderlease declare`` and the SDK change only the rules that they name, at real nodes."""
 
+import ast
 import shlex
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from leaderlease import Client, blocking
+from leaderlease import Client, ConfigError, LeaseRefused, blocking
 from leaderlease.wire.spec import Spec
 from support.commands import Cli
-from support.refusals import names, refused
+from support.durations import LONG_LEASE
+from support.refusals import names, raises, refused
 
 NAME = "rules/lease"
 IDENTITIES = (
@@ -37,6 +40,7 @@ RULES: list[tuple[dict[str, Any], str, str]] = [
 def client(endpoints: str) -> Iterator[blocking.Client]:
     with blocking.connect(endpoints) as connected:
         yield connected
+        connected.withdraw(NAME)
 
 
 def advised(error: str) -> list[str]:
@@ -110,3 +114,83 @@ def test_rule_that_is_added_between_the_check_and_the_write_stays(
     monkeypatch.setattr(Client, "declaration", read_then_restrict)
     refused(ask("declare", name, "--mode", "Paused"), 77, "generation")
     assert client.declaration(name).spec == Spec(3_000, identities=("alice",))
+
+
+OF_SDK: list[dict[str, Any]] = [
+    {"duration": "never", "identities": IDENTITIES},
+    {"lock_delay": "2s", "mode": "Paused"},
+    {"renew_deadline": "2s", "retry_period": "1s"},
+    {"preference": "Ordinal", "no_failback": "1h"},
+    {"service_accounts": ["web"], "pods": [], "source": "tool"},
+]
+
+
+@pytest.mark.parametrize("rules", OF_SDK, ids=["-".join(rules) for rules in OF_SDK])
+def test_sdk_refuses_to_omit_a_rule_and_advises_the_arguments_that_keep_it(
+    client: blocking.Client, rules: dict[str, Any]
+) -> None:
+    name = f"sdk/{next(iter(rules)).replace('_', '-')}"
+    client.declare(name, **rules)
+    before = client.declaration(name)
+    for omitted in rules:
+        with raises(ConfigError, name, f"{omitted}="):
+            client.declare(name, **{key: value for key, value in rules.items() if key != omitted})
+    with pytest.raises(ConfigError) as raised:
+        client.declare(name)
+    assert client.declaration(name) == before
+    call = ast.parse(f"f({str(raised.value).partition('declared with ')[2].partition(', which')[0]})", mode="eval").body
+    client.declare(name, **{word.arg: ast.literal_eval(word.value) for word in call.keywords})
+    assert client.declaration(name).spec == before.spec
+
+
+def test_sdk_removes_a_rule_that_it_names_or_whose_generation_it_names(client: blocking.Client) -> None:
+    name = "sdk/removed"
+    client.declare(name, duration="never", mode="Paused", pods=["uid"], identities=["alice"])
+    generation = client.declare(name, duration=3, mode="Active", pods=None, identities=["bob"])
+    assert client.declaration(name).spec == Spec(3_000, identities=("bob",))
+    client.declare(name, after=generation)
+    assert client.declaration(name).spec == Spec(3_000)
+
+
+def test_sdk_keeps_the_rules_of_a_single_lease_that_its_source_turns_into_a_set(client: blocking.Client) -> None:
+    client.declare("sdk/turned", identities=["alice"])
+    with raises(ConfigError, "identities="):
+        client.declare("sdk/turned", keys=True, source="tool")
+
+
+@pytest.mark.parametrize("writer", ["sdk", "file"])
+def test_rule_that_is_added_after_the_check_of_the_sdk_or_a_file_stays(
+    ask: Cli, client: blocking.Client, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, writer: str
+) -> None:
+    name, read = f"rules/race-{writer}", Client.declaration
+
+    async def read_then_restrict(reader: Client, name: str) -> Any:
+        monkeypatch.setattr(Client, "declaration", read)
+        found = await read(reader, name)
+        await reader.declare(name, identities=["alice"])
+        return found
+
+    monkeypatch.setattr(Client, "declaration", read_then_restrict)
+    if writer == "sdk":
+        with raises(LeaseRefused, "generation"):
+            client.declare(name, duration=5)
+    else:
+        (tmp_path / "file").write_text(f"items: [{{name: {name}, duration_ms: 5000}}]")
+        refused(ask("declarations", "--apply", tmp_path / "file"), 77, "generation")
+    assert client.declaration(name).spec == Spec(3_000, identities=("alice",))
+
+
+def test_held_lease_becomes_a_set_by_no_way_until_it_is_released(
+    ask: Cli, client: blocking.Client, tmp_path: Path
+) -> None:
+    name, file = "in-use/lease", tmp_path / "file"
+    file.write_text(
+        f"items: [{{name: in-use/first, duration_ms: 3000}}, {{name: {name}, duration_ms: 3000, keys: true}}]"
+    )
+    with client.acquire(name, "alice", duration=LONG_LEASE):
+        refused(ask("declare", name, "--keys"), 77, (name, "keys", "alice"))
+        refused(ask("declarations", "--apply", file), 77, (name, "keys", "alice"))
+        with raises(LeaseRefused, name, "shards", "alice"):
+            client.declare(name, shards=4)
+        assert not client.declared("in-use/")
+    assert ask("declarations", "--apply", file).code == 0

@@ -164,14 +164,6 @@ def test_why_names_what_is_wrong_with_the_name_of_a_part(ask: Cli, client: block
 
 
 @pytest.mark.slow
-def test_leader_from_before_the_set_stays_in_sight(ask: Cli, client: blocking.Client, endpoints: str) -> None:
-    client.acquire("late/queues", "former", duration=LONG_LEASE)
-    client.declare("late/queues", shards=2)
-    names(why(ask, "late/queues", endpoints)["message"], "former", "0 of 2")
-    names(ask("get", "late/queues").out, "former")
-
-
-@pytest.mark.slow
 def test_why_stops_counting_keys_and_says_so(
     ask: Cli, client: blocking.Client, endpoints: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -138,7 +138,7 @@ def test_elect_waits_for_the_set_of_its_key(state: str, tmp_path: Path, monkeypa
         )
         await asyncio.sleep(3)
         assert not call.done()
-        await client.declare("shop/jobs", keys=True)
+        await client.declare("shop/jobs", keys=True, mode="Active")
         await asyncio.wait_for(call, 10)
 
     simulate(scenario)

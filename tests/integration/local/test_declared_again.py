@@ -39,6 +39,7 @@ async def test_waiting_candidate_is_rejected_when_lease_declaration_no_longer_ad
         leaderlease.connect(quorum.endpoints[1]) as second,
         leaderlease.connect(quorum.endpoints[2]) as admin,
     ):
+        await admin.withdraw(LEASE)
         await admin.declare(LEASE, duration=LONG_LEASE)
         lease = await first.acquire(LEASE, "alice")
         bob = asyncio.create_task(second.acquire(LEASE, "bob"))
@@ -59,6 +60,7 @@ async def test_waiting_candidate_gets_the_new_duration_after_the_lease_is_redecl
         leaderlease.connect(quorum.endpoints[1]) as second,
         leaderlease.connect(quorum.endpoints[2]) as admin,
     ):
+        await admin.withdraw(LEASE)
         await admin.declare(LEASE, duration=LONG_LEASE)
         lease = await first.acquire(LEASE, "alice")
         bob = asyncio.create_task(second.acquire(LEASE, "bob"))

@@ -32,7 +32,7 @@ def test_p12_set_cannot_be_created_again_with_another_count_while_its_owner_work
         until("the shard is listed", lambda: node.get("/v1/leases?prefix=shop/queues/")[1]["items"])
         assert node.get("/v1/leases")[1]["items"] == []
 
-        client.declare("shop/queues", duration=LONG_LEASE, shards=4)
+        client.declare("shop/queues", duration=LONG_LEASE, shards=4, mode="Active")
         assert client.acquire("shop/queues/0", "bob").term == 1
 
 

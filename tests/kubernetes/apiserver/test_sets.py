@@ -134,6 +134,23 @@ def test_p12_set_that_is_recreated_without_an_operator_is_withdrawn_first(
     until("paused", lambda: {client.declaration(f"{world.namespace}/{x}").spec.mode for x in stalled} == {"Paused"})
 
 
+@pytest.mark.slow
+def test_p12_single_lease_that_is_recreated_as_a_set_waits_for_its_holder(
+    world: World, own_operator: Replica, client: Client
+) -> None:
+    def why_not_ready() -> str:
+        return next((one["message"] for one in world.status().get("conditions", ()) if one["type"] == "Ready"), "")
+
+    name = create(world)
+    with client.acquire(name, "alice"):
+        world.delete()
+        world.apply(keys=True)
+        until("the status names the holder", lambda: "keys" in why_not_ready() and "alice" in why_not_ready())
+        assert not declared(world)
+    until("declared", lambda: declared(world))
+    assert client.declaration(name).spec.keys
+
+
 @pytest.mark.parametrize(
     "label", first_in_ci(["app", "leaderlease.dev/inject", None]), ids=["unselected", "unwatched", "deleted"]
 )

@@ -8,8 +8,10 @@ import asyncio
 import random
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from leaderlease import Client, LeaderLeaseError, OutcomeUnknown
+from leaderlease.client.arguments import EVERYBODY
 from simulation.sets.contests import CONTESTED, DURATION, Contests
 from simulation.sets.machines import Machines
 from simulation.sets.referee import Referee
@@ -28,6 +30,8 @@ SETTLING_S = 15
 """With twice the duration, the time after the last fault by which the shards must be owned and even."""
 QUIET_S = 12
 """How long no shard may move after that. Every candidate reads the declaration in this time."""
+UNRESTRICTED: dict[str, Any] = {"mode": "Active", "identities": EVERYBODY, "lock_delay": 0}
+"""The rules that a run changes, which each later declaration must name."""
 
 
 class World(Stage):
@@ -146,7 +150,7 @@ class World(Stage):
     # --- administrators --------------------------------------------------------------------------------------
 
     async def _declare_both(self, client: Client) -> None:
-        declare = partial(client.declare, duration=self.duration_s)
+        declare = partial(client.declare, duration=self.duration_s, **UNRESTRICTED)
         await self._insist(partial(declare, SHARDS, shards=self.count, lock_delay=self.lock_delay_s))
         await self._insist(partial(declare, LOCKS, keys=True))
         self.referee.possible_counts.add((SHARDS, self.count))
@@ -157,7 +161,7 @@ class World(Stage):
         async with self._connect("operator") as client:
             while await self._goes_on(5):
                 name, kind = self.chance.choice(((SHARDS, {}), (LOCKS, {"keys": True})))
-                declare = partial(client.declare, name, duration=self.duration_s, **kind)
+                declare = partial(client.declare, name, duration=self.duration_s, **UNRESTRICTED, **kind)
                 changes = {
                     "set restored": declare,
                     "set shortened": partial(declare, duration=self.duration_s / 2),

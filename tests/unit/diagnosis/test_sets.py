@@ -59,6 +59,12 @@ def test_refused_caller_of_keys_is_the_reason_only_if_no_other_gets_any(
     assert found.reason == reason
 
 
+def test_leader_from_before_the_set_stays_in_sight() -> None:
+    """It has arrived while the set was being declared, or an earlier release has declared the set."""
+    found = explained(lease=LeaseFacts(spec=SHARDS.spec, holder=Leader("former", ""), term=1), parts=NOBODY)
+    assert (found.reason, "former" in found.message, "0 of 4" in found.message) == ("Held", True, True), found
+
+
 def test_other_count_of_the_leaderlease_comes_before_the_pause_that_it_cannot_end() -> None:
     paused = LeaseFacts(spec=Spec(3_000, mode="Paused", shards=4))
     assert explained(lease=paused, parts=OWNED, wanted=Spec(3_000, shards=8)).reason == "SetMismatch"

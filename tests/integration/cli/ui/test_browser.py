@@ -120,7 +120,7 @@ def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
     client.declare("keys/c", mode="Paused")
     expect(page.locator(".reason")).to_have_text("Paused")
     expect(page.get_by_role("button", name="Copy")).to_be_focused()
-    client.declare("keys/c")
+    client.declare("keys/c", mode="Active")
     client.acquire("keys/c", "bob", duration="10m")
     expect(page.get_by_role("button", name="Copy")).to_have_count(0)
     expect(page.get_by_role("region", name="keys/c")).to_be_focused()

@@ -646,7 +646,7 @@ def test_paused_lease_skips_calls_and_says_why(start, admin, name, caplog):
     leader = start()
     assert term_of(leader) is None
     assert "Paused" in until("the reason is logged", lambda: warnings(caplog, name))[0]
-    admin.declare(name, duration=LONG_LEASE)
+    admin.declare(name, duration=LONG_LEASE, mode="Active")
     assert until("it leads", lambda: leader.is_leader and term_of(leader)) == 1
 
 

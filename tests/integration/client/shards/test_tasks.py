@@ -352,7 +352,7 @@ async def test_p17_no_shard_is_drained_into_a_set_that_was_just_paused(team: Tea
     await team.admin.acquire(f"{NAME}/seat-1", "other")
     await team.start("", mode="Paused")
     assert team.counts("a") == [4]
-    await team.start("")
+    await team.start("", mode="Active")
     assert team.counts("a") == [2]
 
 

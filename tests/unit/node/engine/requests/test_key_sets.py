@@ -100,7 +100,7 @@ def test_withdrawal_or_declaration_that_the_node_has_missed_is_kept(spec: wire.S
     cluster.loses = lambda source, target, message: target == "1"
     for one in (spec or KEYS, spec):
         _ask(cluster, wire.DeclareRequest(1, SET, one), node=2)
-        cluster.run(100)
+        cluster.run(1_000)
     cluster.loses = lambda source, target, message: False
     assert not cluster[1].engine.declarations.generation(SET)
     assert isinstance(_call(cluster), Recorded) == (spec is not None and spec.keys)
