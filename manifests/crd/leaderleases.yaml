@@ -423,7 +423,8 @@ spec:
                     healthy: {type: integer, format: int32, description: 'Number of healthy nodes.'}
                     total: {type: integer, format: int32, description: 'Number of nodes.'}
                     nodeFailuresTolerated: {type: integer, format: int32, description: 'Further node failures that the quorum tolerates.'}
-                    canLose: {type: integer, format: int32, description: 'Earlier name of nodeFailuresTolerated.'}
+                    # The operator of 0.14.0 writes this field during an upgrade. Without it, the API server refuses the whole status.
+                    canLose: {type: integer, format: int32, description: 'No longer written. Read nodeFailuresTolerated.'}
                     summary: {type: string, description: 'Healthy nodes and all nodes, for example 3/3.'}
                 conditions:
                   type: array

@@ -226,7 +226,7 @@ def _best_parts(answers: list[_Answer]) -> Parts | None:
 
 
 def _best_listing(answers: list[_Answer]) -> JobListing | None:
-    """Return a current list of jobs if any node has one. Another may still be catching up, or need an upgrade."""
+    """Return a current list of jobs if any node has one. Another may still be catching up."""
     listings = (one.listing for one in answers if one.listing is not None)
     return max(listings, key=lambda one: (not one.note, len(one.jobs)), default=None)
 

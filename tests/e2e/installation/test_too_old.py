@@ -14,11 +14,11 @@ from e2e.harness.reigns import boottime_ms
 from leaderlease import __version__
 from leaderlease.wire.session.handshake import RELEASE_MIN
 from support.documented import shown, type_in
-from support.releases import V0_12_0, unpack
+from support.releases import V0_13_0, unpack
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.xdist_group("too old")]
 
-OLD = V0_12_0.reported_version
+OLD = V0_13_0.reported_version
 WHERE = ("-n", kube.NAMESPACE)
 HELD_BACK = "this replica is not ready, and injects no sidecars"
 
@@ -26,7 +26,7 @@ HELD_BACK = "this replica is not ready, and injects no sidecars"
 @pytest.fixture(scope="module")
 def old_chart(installed: None) -> Iterator[Path]:
     """The chart of the old release, whose images are built. The current version is restored at teardown."""
-    source = unpack(V0_12_0).root
+    source = unpack(V0_13_0).root
     kube.build_images(source, kube.PREVIOUS_TAG)
     yield source / "charts" / "leaderlease"
     kube.remove_everything()
@@ -124,16 +124,12 @@ def test_chart_stops_the_upgrade_and_the_documented_steps_continue_the_terms(wit
     app.assert_uninterrupted(leader, began)
 
     app.may_lose()
-    list_old_sidecars = shown("../CHANGELOG.md", "awk")
-    listed = type_in(list_old_sidecars)
-    assert all(f"{app.namespace}/{pod['metadata']['name']} " in listed for pod in app.pods())
     prepare, restart, finish = shown("../CHANGELOG.md", "updateStrategy.type=OnDelete").splitlines()
     type_in(f"{prepare} --set images.agent.tag={kube.TAG},images.operator.tag={kube.TAG}")
     type_in(restart)
     kube.until_nodes_run(__version__)
     type_in(finish)
     assert_continues(app, members, leader.term)
-    assert f"{app.namespace}/" not in type_in(list_old_sidecars)
 
 
 @pytest.mark.parametrize("with_helm", [1], indirect=True)

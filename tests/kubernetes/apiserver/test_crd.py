@@ -357,6 +357,19 @@ def test_printer_columns_show_status_fields(api: ApiServer, namespace: str) -> N
             assert len(api.request("GET", f"{path}?fieldSelector=spec.quorum%3D{quorum}")["items"]) == count
 
 
+def test_column_shows_the_tolerated_failures_that_the_operator_of_either_release_writes(api: ApiServer) -> None:
+    """The operator of 0.14.0 runs beside these CRDs in an upgrade, and the API server refuses an unknown field."""
+    path = f"{QUORUMS}/tolerant"
+    api.request("POST", QUORUMS, quorum({"endpoints": ["a:7400"]}, "tolerant"))
+    for status in ({"nodeFailuresTolerated": 1, "canLose": 1}, {"nodeFailuresTolerated": 2}):
+        body = {**quorum({}, "tolerant"), "status": status}
+        del body["spec"]
+        api.request("PATCH", f"{path}/status?fieldManager=t", body, content="application/apply-patch+yaml")
+        assert api.get(path)["status"] == status
+        assert api.request("GET", path, accept=TABLE)["rows"][0]["cells"][2] == status["nodeFailuresTolerated"]
+    api.request("DELETE", path)
+
+
 def test_crds_have_short_names_and_belong_to_the_leadership_category(api: ApiServer) -> None:
     """The category must not share a name with a resource, or `kubectl get leaderlease billing` would fail."""
     found = {r["name"]: r for r in api.request("GET", GROUP)["resources"] if "/" not in r["name"]}

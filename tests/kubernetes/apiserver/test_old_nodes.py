@@ -9,13 +9,13 @@ from support.apiserver import ApiServer
 from support.mirror import GROUP
 from support.operators import Replica, condition
 from support.processes import Place, Quorum
-from support.releases import CURRENT, V0_12_0, unpack
+from support.releases import CURRENT, V0_13_0, unpack
 from support.stateful_set import Controller
 from support.waiting import until
 
 NAME = "old"
 PATH = f"{GROUP}/leaderquorums/{NAME}"
-OLD = V0_12_0.reported_version
+OLD = V0_13_0.reported_version
 
 
 @pytest.mark.timeout(300)
@@ -24,7 +24,7 @@ def test_operator_is_not_ready_and_touches_no_node_until_a_majority_runs_this_re
 ) -> None:
     quorum = Quorum(tmp_path / "quorum", [Place() for _ in range(3)])
     for node in quorum.nodes:
-        node.code = unpack(V0_12_0)
+        node.code = unpack(V0_13_0)
     controller = Controller(api, namespace)
     controller.start()
     request.addfinalizer(controller.stop)
@@ -32,7 +32,7 @@ def test_operator_is_not_ready_and_touches_no_node_until_a_majority_runs_this_re
         body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum", "metadata": {"name": NAME}}
         api.apply({**body, "spec": {"endpoints": quorum.endpoints}}, f"{GROUP}/leaderquorums")
         options = ("--lease-quorum", NAME, "--nodes", "node", "--namespace", namespace)
-        earlier = Replica(api, tmp_path, "earlier", options, code=unpack(V0_12_0))
+        earlier = Replica(api, tmp_path, "earlier", options, code=unpack(V0_13_0))
         request.addfinalizer(earlier.stop)
 
         def versions() -> list[str]:

@@ -90,11 +90,11 @@ def test_upgrade_leaves_resizing_to_the_operator(helm: Helm, api: ApiServer) -> 
 @pytest.mark.parametrize(
     ("members", "strategy", "is_accepted"),
     [
-        (["0.12.0 Healthy", "0.13.0 Healthy", "0.13.0 Healthy"], "RollingUpdate", False),
-        (["0.1.0 Unknown", "0.9.0 Unknown", "0.14.0 Unknown"], "RollingUpdate", False),
-        (["0.12.0 Healthy"] * 3, "OnDelete", True),
-        (["0.12.0 Unreachable", "0.13.0 Healthy", "0.100.0 Healthy"], "RollingUpdate", True),
-        (["0.13.0rc1 Healthy", "build-0.1 Healthy", "2027.01.05 Healthy", " Healthy"], "RollingUpdate", True),
+        (["0.13.0 Healthy", "0.14.0 Healthy", "0.14.0 Healthy"], "RollingUpdate", False),
+        (["0.1.0 Unknown", "0.9.0 Unknown", "0.15.0 Unknown"], "RollingUpdate", False),
+        (["0.13.0 Healthy"] * 3, "OnDelete", True),
+        (["0.13.0 Unreachable", "0.14.0 Healthy", "0.100.0 Healthy"], "RollingUpdate", True),
+        (["0.14.0rc1 Healthy", "build-0.1 Healthy", "2027.01.05 Healthy", " Healthy"], "RollingUpdate", True),
     ],
     ids=["one runs", "outage", "all at once", "one is dead", "other versions"],
 )

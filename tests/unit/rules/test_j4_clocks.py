@@ -4,7 +4,6 @@ import asyncio
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from leaderlease import LeaderLeaseError
 from leaderlease.client.queries import raise_record, read_record
@@ -193,18 +192,6 @@ def test_j4_without_other_agreeing_clocks_a_node_uses_its_own(size: int, ahead_m
     cluster = measured(ahead_ms, size)
     refused(ask(cluster, 1, start_s=cluster.now_ms // 1_000 + AHEAD_MAX_S + 1), "invalid", "clock")
     assert ask(cluster, 1) == STARTED
-
-
-def test_j4_members_that_name_no_clock_count_as_heard_and_agree_with_nobody() -> None:
-    cluster = Cluster()
-    cluster.ahead_ms["1"] = 100_000
-    cluster.holds = of_kind(Pong)
-    client = send(cluster, 1)
-    cluster.run()
-    cluster.held = [(source, target, replace(pong, wall_ms=None)) for source, target, pong in cluster.held]
-    cluster.let_through()
-    cluster.run()
-    assert client.inbox == [wire.Recorded(1, STARTED)]
 
 
 def test_j4_next_success_replaces_a_time_that_a_wrong_clock_has_written() -> None:

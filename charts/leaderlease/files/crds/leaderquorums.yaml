@@ -22,7 +22,7 @@ spec:
         scale: {specReplicasPath: .spec.replicas, statusReplicasPath: .status.total}
       additionalPrinterColumns:
         - {name: Healthy, type: string, jsonPath: .status.summary, description: 'Healthy nodes and all nodes, for example 3/3.'}
-        - {name: Can Lose, type: integer, jsonPath: .status.canLose, description: 'Further node failures that the quorum tolerates.'}
+        - {name: Can Lose, type: integer, jsonPath: .status.nodeFailuresTolerated, description: 'Further node failures that the quorum tolerates.'}
         - {name: Available, type: string, jsonPath: '.status.conditions[?(@.type=="Available")].status', description: 'A majority answers.'}
         - {name: Epoch, type: integer, jsonPath: .status.epoch, description: 'Number of the current membership.'}
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp, description: 'When this object was created.'}
@@ -93,7 +93,8 @@ spec:
                 healthy: {type: integer, format: int32, description: 'Number of members that work together. A stalled disk lowers it, and so does a broken link. The condition Impaired names stalled disks and broken links.'}
                 total: {type: integer, format: int32, description: 'Number of members.'}
                 nodeFailuresTolerated: {type: integer, format: int32, description: 'Further node failures that the quorum tolerates.'}
-                canLose: {type: integer, format: int32, description: 'Earlier name of nodeFailuresTolerated.'}
+                # The operator of 0.14.0 writes this field during an upgrade. Without it, the API server refuses the whole status.
+                canLose: {type: integer, format: int32, description: 'No longer written. Read nodeFailuresTolerated.'}
                 failuresTolerated: {type: integer, format: int32, description: 'Further host failures that the quorum tolerates in the worst case. Absent if this operator does not manage the nodes.'}
                 summary: {type: string, description: 'Healthy members and all members, for example 3/3.'}
                 progress: {type: string, description: 'Current step of a resize or a replacement. Absent if there is none.'}

@@ -47,14 +47,13 @@ class MemberStatus(StatusPart, frozen=True):
 
 
 class QuorumStatus(Status, frozen=True):
-    """A LeaderQuorum's ``status``. ``canLose`` is the former name of ``nodeFailuresTolerated``."""
+    """A LeaderQuorum's ``status``."""
 
     cluster_uid: str | None = msgspec.field(default=None, name="clusterUID")
     epoch: int | None = None
     healthy: int | None = None
     total: int | None = None
     node_failures_tolerated: int | None = None
-    can_lose: int | None = None
     failures_tolerated: int | None = None
     summary: str = ""
     progress: str = ""

@@ -123,7 +123,7 @@ def test_initial_quorum_status_lists_members_counts_and_conditions() -> None:
     """A second reconciliation writes nothing, even if the highest ballot has increased."""
     status = patched(plan_quorum(body(), SPEC, WELL, NOW))
     assert (status["summary"], status["epoch"], len(status["members"])) == ("3/3", 1, 3)
-    assert (status["nodeFailuresTolerated"], status["canLose"]) == (1, 1), "the older field name is kept"
+    assert status["nodeFailuresTolerated"] == 1
     assert conditions(status) == {
         "Available": ("True", "MajorityAnswers"),
         "MembershipSettled": ("True", "AsWanted"),

@@ -14,7 +14,7 @@ from support.statuses import BAD_TIMES, schema_of
 
 def of_schema(schema: Any) -> Any:
     if schema["type"] == "object":
-        return {name: of_schema(one) for name, one in schema["properties"].items()}
+        return {name: of_schema(one) for name, one in schema["properties"].items() if name != "canLose"}
     return (
         [of_schema(schema["items"])]
         if schema["type"] == "array"

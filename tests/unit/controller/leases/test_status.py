@@ -47,7 +47,6 @@ def test_status_reports_holder_term_acquire_time_and_quorum_health() -> None:
         "healthy": 3,
         "total": 3,
         "nodeFailuresTolerated": 1,
-        "canLose": 1,
         "summary": "3/3",
     }
 

@@ -12,7 +12,7 @@ from leaderlease.controller.quorums.old_nodes import too_old, why_held_back
 from leaderlease.wire.session.handshake import RELEASE_MIN, is_too_old
 from unit.controller.quorums.test_nodes import NAMES, NOW_S, WHOLE, Quorum, node, nodes, view
 
-OLD = "0.12.0"
+OLD = "0.13.0"
 SILENT = QuorumView(error="refused")
 
 
@@ -29,7 +29,7 @@ def written(*versions: str) -> Quorum:
     return quorum
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.9.0", OLD, "0.12.9+vendor.1"])
+@pytest.mark.parametrize("version", ["0.1.0", "0.9.0", OLD, "0.13.9+vendor.1"])
 def test_release_before_the_minimum_is_too_old(version: str) -> None:
     assert is_too_old(version)
 

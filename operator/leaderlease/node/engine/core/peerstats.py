@@ -38,10 +38,10 @@ class ClockSample(NamedTuple):
 
 
 class WallSample(NamedTuple):
-    """When a ping was sent, and the peer's wall clock minus the local monotonic clock, if the peer has named it."""
+    """When a ping was sent, and the peer's wall clock minus the local monotonic clock."""
 
     asked_us: int
-    offset_ms: float | None
+    offset_ms: float
 
 
 class RateError(NamedTuple):
@@ -119,8 +119,8 @@ class PeerStats:
         """Record the round-trip time and clock samples from a ping response."""
         self.round_trip_seconds.observe(max(0, received_us - sent_us) / 1e6)
         self.clock.observe(sent_us, received_us, peer_us)
-        if received_us - sent_us <= TRIP_MAX_US:
-            self.wall = WallSample(sent_us, None if wall_ms is None else wall_ms - (sent_us + received_us) / 2_000)
+        if wall_ms is not None and received_us - sent_us <= TRIP_MAX_US:
+            self.wall = WallSample(sent_us, wall_ms - (sent_us + received_us) / 2_000)
 
     def disconnected(self) -> None:
         """Record that the connection to the peer was lost, and restart the clock drift measurement."""

@@ -5,9 +5,9 @@ import pytest
 from leaderlease.node.engine.grants import renewals
 from leaderlease.node.engine.lease.state import Reacquiring, Tenure
 from leaderlease.paxos.messages import Accept, Accepted, Chosen, Renew, Renewed
-from leaderlease.wire.session import Granted, KeepAlive, KeptAlive, LeaseConfirmed, Lost
+from leaderlease.wire.session import Granted, KeptAlive, LeaseConfirmed, Lost
 from support.core import ALICE, BOB
-from support.nodes import NAME, Client, Cluster, answers, holding, lease_at, refuse_renewals_at
+from support.nodes import NAME, Client, Cluster, answers, lease_at, refuse_renewals_at
 
 NAMES = [f"shop/lease-{number}" for number in range(5)]
 
@@ -254,11 +254,3 @@ def test_holder_switches_nodes_without_waiting_for_a_hung_member() -> None:
     moved.acquire(ALICE, held_term=1)
     cluster.run(renewals.CONFIRM_TIMEOUT_MS // 2)
     assert [granted.term for granted in moved.got(Granted)] == [1]
-
-
-def test_keepalive_that_a_client_of_level_11_sent_early_is_answered_at_once() -> None:
-    cluster = Cluster()
-    alice = holding(cluster)
-    alice.tell(KeepAlive(2, early_ms=20))
-    cluster.run()
-    assert [(answer.seq, answer.failed, answer.gather_ms) for answer in alice.got(KeptAlive)] == [(2, (), 0)]
