@@ -26,7 +26,7 @@ with blocking.connect(sys.argv[1], wait=5) as client:
         assert lock.name not in [info.name for info in client.list("mixed/")]
         assert next(client.watch("mixed/jobs/")).kind == "state"
 
-    client.declare("mixed/queues", duration="1m", shards=2)
+    client.declare("mixed/queues", duration="1m", shards=2, mode="Active")
     client.shards("mixed/queues", "alice", work)
     client.withdraw("mixed/queues")
     withdrawn = client.declaration("mixed/queues").spec
