@@ -24,6 +24,7 @@ DAMAGED: Final = "the data is damaged"
 NO_DATA: Final = "contains no LeaderLease data"
 NO_OLD_COPY: Final = "do not restore an old copy"
 DISKS_LOST: Final = "disks lost"
+BOOTSTRAP_LEFT: Final = "--bootstrap is still set"
 SPARES_NONE: Final = "tolerates no failures"
 
 # Why a connection could not be made.

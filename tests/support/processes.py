@@ -145,6 +145,7 @@ class Node(Process):
     Attributes:
         peers: The nodes that its settings list, including itself.
         settings: Further entries of its settings file.
+        state: The state directory of its user, which has the default of ``--known-clusters`` and outlives its disk.
         wrapper: A command prefix.
         environment: Extra environment variables.
         host_name: The hostname that clients and other members use to reach the node.
@@ -154,6 +155,7 @@ class Node(Process):
     def __init__(self, data: Path, place: Place) -> None:
         super().__init__(place, data.with_suffix(".log"))
         self.data = data
+        self.state = data.with_suffix(".state")
         self.host_name = place.host
         self.listen_from(free_ports())
         self.peers: Sequence[Node] = [self]
@@ -345,7 +347,8 @@ class Quorum:
 
     def launch(self, node: Node, *options: str) -> None:
         """Start one node without waiting for it."""
-        node.launch(self.command(node, *options), {**self.environment, **node.environment})
+        variables = {"XDG_STATE_HOME": str(node.state), **self.environment, **node.environment}
+        node.launch(self.command(node, *options), variables)
         node.should_run = True
 
     def start(self, *nodes: Node) -> None:

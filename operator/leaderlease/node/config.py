@@ -45,6 +45,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         bootstrap: Create a new cluster if all initial members are reachable and have empty disks.
         known_clusters: A file that lists the UUIDs of clusters that have already run and must not be bootstrapped
             again.
+        is_known_clusters_default: Whether the node has chosen that file itself. If it is None, it has found no place.
+        is_in_pod: Whether the node runs in Kubernetes, where that file can be a mounted ConfigMap.
         bootstrap_timeout_s: Seconds to wait for the other members.
         listen_s: Seconds to listen for members of an existing cluster before bootstrapping.
         await_permit: Bootstrap a cluster only after the operator has given permission.
@@ -78,6 +80,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     cluster: str = ""
     bootstrap: bool = False
     known_clusters: Path | None = None
+    is_known_clusters_default: bool = False
+    is_in_pod: bool = False
     bootstrap_timeout_s: float = BOOTSTRAP_TIMEOUT_S
     listen_s: float = LISTEN_S
     await_permit: bool = False
@@ -118,13 +122,17 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         return self.auth or "open"
 
     @property
-    def may_found_again(self) -> bool:
-        """Whether the node would found its quorum again after the loss of its disk.
+    def has_own_known_clusters(self) -> bool:
+        """Whether the administrator has chosen the file ``known_clusters``."""
+        return self.known_clusters is not None and not self.is_known_clusters_default
 
-        The chart's nodes have a record outside the disk. Those of ``leaderlease dev`` do not listen for an earlier
-        quorum, and get a new cluster UUID with new disks.
+    @property
+    def is_local(self) -> bool:
+        """Whether the node belongs to ``dev``, ``demo``, ``bench`` or a test.
+
+        Only those do not listen for an earlier quorum, because they get a new cluster UUID with new disks.
         """
-        return self.bootstrap and self.known_clusters is None and not self.await_permit and self.listen_s > 0
+        return self.listen_s == 0
 
 
 def parse_peers(text: str) -> tuple[tuple[str, str], ...]:

@@ -98,7 +98,7 @@ def mistakes(space: str) -> Iterator[dict[str, Any]]:
     yield with_own_sidecar("ca", space, *nodes, "--tls-ca", f"{ACCOUNT}/ca.crt")
     yield with_own_sidecar("token", space, *nodes, "--tls-ca", "/nodes/ca.crt", "--token-file", f"{ACCOUNT}/token")
     node = ("--name=own", "--data=/tmp/own", "--peers=own=127.0.0.1:7401", "--bootstrap", "--cluster", CLUSTER)
-    other_quorum = container("node", "leaderlease", "node", *node)
+    other_quorum = container("node", "leaderlease", "node", *node, "--known-clusters=/tmp/known")
     yield with_own_sidecar("elsewhere", space, "--endpoints", "127.0.0.1:7400", beside=[other_quorum])
 
 

@@ -65,14 +65,21 @@ class Hosts:
 
     def start(self, settings: str, *numbers: int) -> None:
         """Start these nodes with the command of the systemd unit, and stop each first if it runs."""
-        (command,) = re.findall(r"ExecStart=(.*)", self._local(block(PAGE, "ini")))
+        unit = block(PAGE, "ini")
+        (command,) = re.findall(r"ExecStart=(.*)", self._local(unit))
+        (state,) = re.findall(r"StateDirectory=(.*)", unit)
         for number in numbers:
             node = self.nodes[number]
             node.stop()
             own = settings.replace('"node-0"', f'"{node.name}"').replace('"0.0.0.0', f'"10.0.0.1{number}')
             own = own.replace("/var/lib/leaderlease", f"/var/lib/leaderlease/{node.name}")
             (self.folder / f"{node.name}.toml").write_text(self._local(own))
-            node.launch(command.replace("node.toml", f"{node.name}.toml").split())
+            directories = [self.folder / name.replace("leaderlease", node.name) for name in state.split()]
+            for directory in directories:
+                directory.mkdir(exist_ok=True)
+            # `useradd --system` creates no home directory.
+            variables = {"STATE_DIRECTORY": ":".join(map(str, directories)), "HOME": str(self.folder / "missing")}
+            node.launch(command.replace("node.toml", f"{node.name}.toml").split(), variables)
 
     def monitor(self) -> Prometheus:
         """Start a Prometheus with the rules and the scrape job of the page. It scrapes more often."""
@@ -165,6 +172,17 @@ def test_documented_quorum_recovers_from_one_and_then_two_lost_disks(hosts: Host
         hosts.start(usual, number)
         hosts.wait_for(healthy)
     assert f"LEASE_TERM={2**40 + 1}" in hosts.run("leaderlease run --lease shop/billing -- env | grep LEASE_TERM")
+
+
+@pytest.mark.slow
+def test_documented_nodes_with_a_forgotten_bootstrap_do_not_start_again_on_empty_disks(hosts: Hosts) -> None:
+    settings = block(PAGE, "toml", "[peers]")
+    hosts.run(CERTIFICATES)
+    hosts.start(settings, *ALL)
+    hosts.wait_for("3 of 3 nodes work together")
+    hosts.lose_disks(*ALL)
+    hosts.start(settings, *ALL)
+    hosts.wait_for(printed(PAGE, "quorum recover"), "leaderlease status 2>&1")
 
 
 @pytest.mark.parametrize("language", ["crontab", pytest.param("ini", marks=pytest.mark.slow)])

@@ -261,6 +261,8 @@ def test_recovery_works_when_all_disks_are_restored_twice_from_same_snapshot(sit
     take_snapshots(nodes)
     for era in (1, 2):
         restore_snapshots(nodes)
+        for node in nodes:
+            shutil.rmtree(node.state)  # The snapshots are of whole hosts.
         boot(site, nodes[:1], nodes)
         wait_for("no quorum", nodes)
         advice = succeed(f"leaderlease quorum recover --give-up {site.cluster}", nodes).out

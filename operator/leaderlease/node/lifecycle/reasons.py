@@ -16,13 +16,32 @@ KEEPS_DAMAGED: Final = "--replace-damaged keeps it until a majority works withou
 OTHER_COPY: Final = "the data is a learner's copy, and may be of another cluster or era"
 OTHERS_SET_ASIDE: Final = "waits until the other founders have set their data aside"
 SAME_IDENTITY: Final = "--peers: two members have the same UUID: --peers names one address twice, or one disk is a copy"
-BOOTSTRAP_LEFT: Final = (
-    "--bootstrap is still set, although the quorum exists, so nodes that lose their disks can start it again and "
-    "repeat its terms. Remove the setting on every node. While all nodes work together, restart one node at a time"
-)
 NO_PERMIT: Final = (
     "all founders are ready and blank, and wait for the permit of the operator: see `kubectl describe leaderquorum`"
 )
+
+
+def bootstrap_left(facts: Facts) -> str:
+    """Return the warning of a member that may found its quorum again."""
+    record = "" if facts.listing_fault or not (path := facts.settings.known_clusters) else f" and {path}"
+    return (
+        f"--bootstrap is still set, although the quorum exists, so nodes that lose their disks{record} can start it "
+        "again and repeat its terms. Remove the setting on every node. While all nodes work together, restart one node "
+        "at a time"
+    )
+
+
+def cannot_record(facts: Facts) -> str:
+    """Return why the node cannot keep ``--known-clusters``, and what to change."""
+    step = "Set --known-clusters to a writable file outside --data"
+    if facts.settings.is_known_clusters_default:
+        step += ", or add leaderlease-clusters to StateDirectory= in the systemd unit"
+    return f"{facts.listing_fault}. {step}"
+
+
+def cannot_found(facts: Facts) -> str:
+    """Return a message explaining that the node starts no cluster that it could forget."""
+    return f"this node starts no cluster that it cannot record outside its data: {cannot_record(facts)}"
 
 
 def vetoed(facts: Facts) -> str:
@@ -125,6 +144,9 @@ def has_run_before(facts: Facts) -> str:
     known = f"cluster {facts.origin} has run before (era {facts.latest_era})"
     state = f"{', '.join(blank)} of its {len(settings.peers)} members have a blank disk now{''.join(others)}"
     command = f"`{recover_command(facts.origin)}` (see `leaderlease help disks`)"
+    if settings.is_known_clusters_default and facts.listed > facts.mark:
+        known += f", as {settings.known_clusters} shows"
+        command += ". If that cluster was only a trial, give --cluster a new UUID"
     if facts.are_too_many_blank:
         return f"disks lost: {known}, and {state}. The nodes do not start it again, because terms would repeat. " + (
             f"If other members are still running, list them in --peers. If the disks do not come back: {command}"
