@@ -67,7 +67,7 @@ class _SidecarOfVersion(Sidecar):
     def launch(
         self, command: Sequence[str], environment: Mapping[str, str] | None = None, cwd: Path | None = None
     ) -> None:
-        super().launch(command, self.code.environment(), self.directory)
+        super().launch(command, self.code.environment(LEADERLEASE_APP_PORT="none"), self.directory)
 
 
 class Shell:

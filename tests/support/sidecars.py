@@ -66,7 +66,8 @@ class Sidecar(Program):
         command += ["--listen", "127.0.0.1:0", "--state-dir", str(self.state), "--file", str(self.file), *self.options]
         began_at = len(self.output)
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("LEADERLEASE_", "POD_"))}
-        self.launch(command, inherited | self.variables)
+        # The test is the application, and the sidecar ends with it.
+        self.launch(command, inherited | {"LEADERLEASE_APP_PORT": "none"} | self.variables)
 
         def bound() -> dict[str, int]:
             lines = self.output[began_at:].splitlines()

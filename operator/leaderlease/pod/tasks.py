@@ -52,6 +52,10 @@ class Tasks:
     def fail(self, error: BaseException) -> None:
         """Log a fatal error, and begin the shutdown."""
         self._log.error("%s is exiting after a fatal error: %s", self._owner, error, exc_info=error)
+        self.end_with(error)
+
+    def end_with(self, error: BaseException) -> None:
+        """Begin the shutdown, after which the command reports ``error``."""
         self.failure = self.failure or error
         self._stop()
 

@@ -28,7 +28,7 @@ from support.waiting import until
 
 NAME = "test/x"
 HASTY = ("--stale-after", "1s")
-COMMAND = (sys.executable, "-m", "leaderlease", "sidecar", "--listen", "127.0.0.1:0")
+COMMAND = (sys.executable, "-m", "leaderlease", "sidecar", "--listen", "127.0.0.1:0", "--app-port", "none")
 
 
 @pytest.fixture

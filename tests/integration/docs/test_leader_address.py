@@ -32,6 +32,7 @@ class Replica(Program):
         super().__init__(address, folder / f"{self.port}.log")
         stack.callback(self.kill)
         command = shlex.split(START.removesuffix("&").replace(FIRST, address))
+        command[command.index("--app-port") + 1] = str(self.port)  # This test has no application.
         self.launch([sys.executable, "-m", *command], os.environ | {"LEADERLEASE_LISTEN": f"127.0.0.1:{self.port}"})
 
     def until_it_shows(self, address: str) -> None:

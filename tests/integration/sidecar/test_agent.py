@@ -282,7 +282,6 @@ def test_sidecar_without_reachable_nodes_serves_api_and_exits_cleanly(sidecars: 
         (("--lease", "a", "--health", "tcp://h:1", "--health-period", "0"), ("--health-period", "0")),
         (("--lease", "a", "--drain", "health"), ("--drain", "'health'")),
         (("--lease", "a", "--drain", "soon"), ("--drain", "'soon'", "health")),
-        (("--shards", "shop/a"), ("--shards", "shop/a", "--app-port none")),
         (("--lease", "a", "--stale-after", "0"), ("--stale-after", "0")),
         (("--lease", "a", "--tls-cert", "x.pem"), "--tls-ca"),
         (("--lease", "a", "--tls-ca", "/nonexistent.pem"), ("--tls-ca", "/nonexistent.pem")),

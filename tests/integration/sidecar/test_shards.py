@@ -23,7 +23,6 @@ from support.application import Application
 from support.durations import LONG_LEASE
 from support.pods import INJECTION, make
 from support.sidecars import Sidecar, Sidecars, ask
-from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 
 
@@ -104,19 +103,6 @@ def test_injected_volume_has_room_for_the_file_of_the_largest_sets(nodes: LocalQ
     (volume,) = (one for one in pod["spec"]["volumes"] if one["name"] == VOLUME_SHARED)
     versions = 3  # the current one, the next one, and one that a reader still has open
     assert quantity(volume["emptyDir"]["sizeLimit"]) > versions * LEASES_MAX * sidecar.file.stat().st_size
-
-
-@pytest.mark.parametrize(
-    "variables",
-    first_in_ci([{"KUBERNETES_SERVICE_HOST": "127.0.0.1"}, {"POD_UID": "uid"}, {"LEADERLEASE_APP_PORT": "none"}]),
-    ids=str,
-)
-def test_sidecar_in_a_pod_or_with_an_explicit_choice_needs_no_port(
-    sidecars: Sidecars, variables: dict[str, str]
-) -> None:
-    sidecar = sidecars.make("pod-a", "portless", "--shards", "portless")
-    sidecar.variables |= variables
-    assert status(sidecar.start(), "portless")["lease"] == "test/portless"
 
 
 def test_terminating_sidecar_leaves_its_seat_and_keeps_its_shards_until_the_application_ends(

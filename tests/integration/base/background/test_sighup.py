@@ -53,7 +53,7 @@ def test_node_and_sidecar_reload_certificates_on_sighup(
     node = ["node", "--name=a", f"--data={tmp_path / 'a'}", f"--peers=a=localhost:{peer}", f"--cluster={uuid.uuid4()}"]
     node += [f"--listen-client=127.0.0.1:{client}", f"--listen-peer=127.0.0.1:{peer}", "--listen-http="]
     sidecar = ["sidecar", "--lease=a", "--duration=10m", f"--endpoints=localhost:{client}", "--listen=127.0.0.1:0"]
-    commands = {" I a ": [*node, "--bootstrap", "--auto-declare"], " I ": sidecar}
+    commands = {" I a ": [*node, "--bootstrap", "--auto-declare"], " I ": [*sidecar, "--app-port=none"]}
     started = {mark: python("-c", NEVER_POLLS, *words, *tls, stderr=pipe.inlet) for mark, words in commands.items()}
     pipe.until("elected, term 1")
     issue()
