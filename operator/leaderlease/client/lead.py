@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import Any, Final, Never, NoReturn
 
 from leaderlease.base.log_fields import about
+from leaderlease.client.cancellations import this_task
 from leaderlease.client.lease import Grant, Lease
 from leaderlease.client.mixing import OfAsyncClient
 from leaderlease.client.owner import elsewhere
@@ -32,7 +33,7 @@ class Lead(OfAsyncClient):
 
     def __init__(self, acquire: Callable[[], Awaitable[Lease]]) -> None:
         self._acquire = acquire
-        self._caller = _this_task()
+        self._caller = this_task()
         self._blocks: list[_Block] = []
 
     def __call__(self, function: Never) -> NoReturn:
@@ -81,6 +82,7 @@ class _Block:
         self._caller = caller
         self._is_cancelled = False
         lease.on_change = self._stop
+        self._grant.enter(worker)
         worker.add_done_callback(self._worker_ended)
 
     async def leave(self, kind: type[BaseException] | None, error: BaseException | None) -> None:
@@ -111,7 +113,7 @@ class _Block:
                 raise LeaseLost(f"{lease.name}: asked to step down{favour}") from error
 
     def _stop(self) -> None:
-        if self.worker is _this_task():
+        if self.worker is this_task():
             # The body has ended its own lease. If it leaves the block without an `await`, a cancellation from here
             # would reach the code after the block.
             asyncio.get_running_loop().call_soon(self._stop)
@@ -129,14 +131,8 @@ class _Block:
             lease.disown(WORK_NOT_STOPPED)
             return
         self.worker = caller
+        self._grant.enter(caller)
         self._cancelling = caller.cancelling()
         self._is_cancelled = False
         if lease.lost.is_set() or lease.step_down_requested.is_set():
             self._stop()
-
-
-def _this_task() -> asyncio.Task[Any] | None:
-    try:
-        return asyncio.current_task()
-    except RuntimeError:
-        return None

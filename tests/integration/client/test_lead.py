@@ -102,7 +102,6 @@ async def fails_in_a_task_group() -> None:
 async def test_h23_every_kind_of_cancellation_waits_for_the_work_that_was_checked(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, work: Callable[[], Awaitable[None]], how: str
 ) -> None:
-    """Only a body that ends normally after a timeout of its own counts as finished."""
     time = VirtualTime(monkeypatch)
     node = await quorum.node()
 
@@ -124,8 +123,7 @@ async def test_h23_every_kind_of_cancellation_waits_for_the_work_that_was_checke
         elif how == "cancel":
             task.cancel()
         release = await quorum.received(wire.ReleaseRequest)
-        is_finished = (how, work) == ("timeout inside", swallows_the_cancellation)
-        assert time.now_s - began_s == pytest.approx(1 if is_finished else 5, abs=0.001)
+        assert time.now_s - began_s == pytest.approx(5, abs=0.001)
         assert release.successor == ("bob" if how == "step-down" else "")
         await asyncio.gather(task, return_exceptions=True)
 

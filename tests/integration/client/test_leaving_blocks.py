@@ -8,9 +8,10 @@ import contextlib
 import logging
 import threading
 import uuid
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
+import anyio
 import pytest
 
 import leaderlease
@@ -28,6 +29,7 @@ class Way(NamedTuple):
     Attributes:
         error: What the body raises at its end.
         outside: What the test does to a body that waits. The body then catches its cancellation, or sees ``ending``.
+        catches: A coroutine function that checks the lease, and catches a cancellation of its own making.
     """
 
     outcome: str
@@ -35,6 +37,51 @@ class Way(NamedTuple):
     outside: str = ""
     need_s: float = 4
     releases: bool = False
+    catches: Callable[[Callable[[], None]], Awaitable[None]] | None = None
+
+
+async def timeout(check: Callable[[], None] = lambda: None) -> None:
+    check()
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(0):
+            await asyncio.Event().wait()
+
+
+async def wait_for(check: Callable[[], None]) -> None:
+    await asyncio.to_thread(check)
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(asyncio.Event().wait(), 0.001)
+
+
+async def scope_of_anyio(check: Callable[[], None]) -> None:
+    check()
+    with anyio.move_on_after(0):
+        await asyncio.Event().wait()
+
+
+async def failed_task_group(check: Callable[[], None]) -> None:
+    async def fail() -> None:
+        raise OSError
+
+    check()
+    with contextlib.suppress(OSError):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+            await asyncio.Event().wait()
+
+
+async def timeout_in_another_task(check: Callable[[], None]) -> None:
+    await asyncio.create_task(timeout(check))
+
+
+async def thread_checks_after_timeout(check: Callable[[], None]) -> None:
+    await timeout()
+    await asyncio.to_thread(check)
+
+
+async def timeout_before_check(check: Callable[[], None]) -> None:
+    await timeout()
+    check()
 
 
 WAYS = {
@@ -50,9 +97,20 @@ WAYS = {
     "cancellation": Way(WAITS, asyncio.CancelledError, outside="cancel"),
     "caught-cancellation": Way(WAITS, outside="cancel"),
     "replaced-cancellation": Way(WAITS, OSError, outside="cancel"),
+    "caught-timeout": Way(WAITS, catches=timeout),
+    "caught-timeout-and-release": Way(AT_ONCE, catches=timeout, releases=True),
+    "timeout-before-check": Way(AT_ONCE, catches=timeout_before_check),
+    "wait-for-after-check-in-thread": Way(WAITS, catches=wait_for),
+    "scope-of-anyio": Way(WAITS, catches=scope_of_anyio),
+    "failed-task-group": Way(WAITS, catches=failed_task_group),
+    "timeout-in-another-task": Way(WAITS, catches=timeout_in_another_task),
+    "thread-checks-after-timeout": Way(WAITS, catches=thread_checks_after_timeout),
     "exit-of-the-client": Way(EXPIRES, outside="close"),
 }
-IN_CI = ("error", "caught-cancellation", "exit-of-the-client")
+IN_CI = (
+    *("error", "caught-cancellation", "exit-of-the-client"),
+    *("timeout-before-check", "timeout-in-another-task", "thread-checks-after-timeout"),
+)
 
 
 class Block:
@@ -72,7 +130,7 @@ class Block:
         self.end()
 
     async def async_body(self, lease) -> None:
-        self.check(lease)
+        await self.check_in_task(lease)
         if self.way.outside:
             with contextlib.suppress(asyncio.CancelledError):
                 await lease.ending.wait()
@@ -84,6 +142,12 @@ class Block:
         self.lease = lease
         lease.check(self.way.need_s)
         self.has_checked.set()
+
+    async def check_in_task(self, lease) -> None:
+        if self.way.catches is None:
+            self.check(lease)
+        else:
+            await self.way.catches(lambda: self.check(lease))
 
     def end(self) -> None:
         if self.way.error is not None:
@@ -110,7 +174,7 @@ class Block:
     async def async_once_per(self) -> None:
         @leaderlease.once_per("1h", self.name, endpoints=self.endpoint)
         async def job() -> None:
-            self.check(leaderlease.current_run()._checks.lease)
+            await self.check_in_task(leaderlease.current_run()._checks.lease)
             if self.way.outside:
                 with contextlib.suppress(asyncio.CancelledError):
                     await asyncio.Event().wait()
@@ -150,10 +214,11 @@ def outcome_of(kind: str, way: Way, duration: str) -> str | None:
     """Return what must happen to the lease, or None if the table leaves this case out."""
     has_client = not kind.endswith(("once_per", "elector"))
     if (
-        (way.outside == "cancel" and kind.startswith("blocking"))
+        ((way.outside == "cancel" or way.catches) and kind.startswith("blocking"))
         or (way.outside == "close" and not has_client)
         or (way.outside == "close" and duration == "never")
         or (way.releases and kind.endswith("once_per"))
+        or (way.releases and way.error is None and kind.endswith("shards"))  # It would take the shard again.
         or (duration == "never" and (not has_client or kind.endswith("shards")))
     ):
         return None

@@ -12,6 +12,7 @@ from leaderlease.base.log_fields import about
 from leaderlease.client import sdk
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.loop_thread import LoopThread
+from leaderlease.client.cancellations import this_task
 from leaderlease.client.durations import after_stall
 from leaderlease.client.interruption import find_exit
 from leaderlease.client.jobs.call_history import CallMemory
@@ -36,14 +37,10 @@ class Caller:
 
     Args:
         remember: Returns the memory of this call, given the ``period_s`` in which it begins.
-
-    Attributes:
-        may_still_work: Whether the job has cancelled itself. Like an interruption, that can leave work behind (H23).
     """
 
     def __init__(self, job: Job, client: sdk.Client, remember: Callable[..., CallMemory]) -> None:
         self.name = job.name
-        self.may_still_work = False
         self._job = job
         self._client = client
         Requester.of(client).session.begin_at_last_node()
@@ -83,7 +80,9 @@ class Caller:
             is_cancelled: Returns whether the call has been cancelled.
         """
         checks, key = Checks.of(run), (self._process, runner, self.name)
+        assert self._lease is not None
         try:
+            Grant.of(self._lease).enter(this_task())
             _running.add(key)
             self._memory.note_start()
             with as_current(run):
@@ -162,8 +161,7 @@ class Caller:
                 try:
                     await self._record(lease)
                 finally:
-                    is_interrupted = self._ending is Ending.INTERRUPTED
-                    await grant.leave(self._error, is_cancelled=is_interrupted or self.may_still_work)
+                    await grant.leave(self._error, is_cancelled=self._ending is Ending.INTERRUPTED)
         finally:
             try:
                 await self._client.close()

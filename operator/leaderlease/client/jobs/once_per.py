@@ -171,7 +171,6 @@ def _wrap_async(
             is_abandoned = True  # Its event loop is gone, so it can wait for nothing.
             raise
         finally:
-            caller.may_still_work = task.cancellations() > 0
             await caller.end_async(is_awaited=not is_abandoned)
         return None
 

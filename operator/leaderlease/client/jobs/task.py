@@ -14,6 +14,8 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Any, Final
 
+from leaderlease.client.cancellations import listeners_of
+
 _numbers: Final = itertools.count()
 _started_by: Final[ContextVar[tuple[int, int]]] = ContextVar("leaderlease job task", default=(0, 0))
 """The ID of the task and the number of the innermost job. The job's callbacks and child tasks inherit it."""
@@ -30,13 +32,10 @@ class JobTask:
         self._own = 0
         self._has_just_uncancelled = False
 
-    def cancellations(self) -> int:
-        """Return how many cancellations of either kind were not taken back."""
-        return 0 if self._task is None else self._task.cancelling() - self._earlier
-
     def is_cancelled(self) -> bool:
         """Return whether something else has cancelled the job, or the garbage collector ends it after its loop."""
-        return self.cancellations() > max(self._own, 0) or not self._loop.is_running()
+        not_taken_back = 0 if self._task is None else self._task.cancelling() - self._earlier
+        return not_taken_back > max(self._own, 0) or not self._loop.is_running()
 
     @contextmanager
     def watching(self) -> Iterator[None]:
@@ -45,15 +44,7 @@ class JobTask:
         if task is None:
             yield
             return
-        cancel, uncancel = task.cancel, task.uncancel
-
-        def counting_cancel(msg: object = None) -> object:
-            if self._is_in_job():
-                self._own += 1
-                # A signal handler runs in the midst of the job. That cancels it only if it awaits something again.
-                if asyncio.current_task(self._loop) is task and not self._has_just_uncancelled:
-                    self._loop.call_soon(self._disown)
-            return cancel(msg)
+        uncancel = task.uncancel
 
         def counting_uncancel() -> object:
             if self._is_in_job():
@@ -64,15 +55,26 @@ class JobTask:
             return uncancel()
 
         token = _started_by.set((id(task), self._number))
-        task.cancel, task.uncancel = counting_cancel, counting_uncancel
+        listeners = listeners_of(task)
+        listeners.add(self)
+        task.uncancel = counting_uncancel
         try:
             yield
         finally:
-            del task.cancel, task.uncancel
-            if task.cancel != cancel:  # An outer job watches, too.
-                task.cancel, task.uncancel = cancel, uncancel
+            listeners.discard(self)
+            del task.uncancel
+            if task.uncancel != uncancel:  # An outer job watches, too.
+                task.uncancel = uncancel
             with suppress(ValueError):  # An abandoned coroutine is collected in another context.
                 _started_by.reset(token)
+
+    def on_cancel(self) -> None:
+        """Count a cancellation if it comes from the job."""
+        if self._is_in_job():
+            self._own += 1
+            # A signal handler runs in the midst of the job. That cancels it only if it awaits something again.
+            if asyncio.current_task(self._loop) is self._task and not self._has_just_uncancelled:
+                self._loop.call_soon(self._disown)
 
     def _disown(self) -> None:
         self._own -= 1

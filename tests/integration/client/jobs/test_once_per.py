@@ -459,10 +459,10 @@ def test_async_job_shares_the_task_and_the_context_of_its_caller(name):
 
     async def main():
         task = asyncio.current_task()
-        before = (task.cancel, task.uncancel)
+        before = task.uncancel
         await run()
         assert variable.get() is task
-        assert (task.cancel, task.uncancel) == before
+        assert task.uncancel == before
 
     asyncio.run(main())
 

@@ -18,6 +18,14 @@ class Cause(NamedTuple):
 ERROR, CANCELLATION = Cause("error", math.inf), Cause("cancellation", math.inf)
 EXIT, NO_WAIT = Cause("exit", 8), Cause("no wait", 0)
 ENDED = "the application says that its work has ended"
+TIMEOUT = Cause("timeout", math.inf)
+
+
+class InBlock(NamedTuple):
+    """A check by the task of the block itself."""
+
+    until_ms: float
+
 
 # The events in their order, where a number allows work until that time. Then the time of the decision, and the
 # decisions for a lease and for a permanent lock.
@@ -43,13 +51,26 @@ TABLE = {
     "work has ended before an exit": ([9_000, ENDED, EXIT], 0, RELEASE, RELEASE),
     "work has ended after an error": ([9_000, ERROR, ENDED], 0, RELEASE, RELEASE),
     "check after the work has ended": ([9_000, ENDED, 1_000, ERROR], 0, WAIT, WAIT),
+    "caught timeout": ([InBlock(5_000), TIMEOUT], 4_999, WAIT, WAIT),
+    "caught timeout after the end": ([InBlock(5_000), TIMEOUT], 5_000, RELEASE, RELEASE),
+    "caught timeout without a check": ([TIMEOUT], 0, RELEASE, RELEASE),
+    "check of the block after a timeout": ([TIMEOUT, InBlock(5_000)], 0, RELEASE, RELEASE),
+    "check of a thread after a timeout": ([TIMEOUT, 5_000], 0, WAIT, WAIT),
+    "later check within the time of a timeout": ([InBlock(5_000), TIMEOUT, InBlock(6_000)], 4_000, WAIT, WAIT),
+    "later check after the time of a timeout": ([InBlock(5_000), TIMEOUT, InBlock(9_000)], 5_000, RELEASE, RELEASE),
+    "work has ended after a timeout": ([InBlock(5_000), TIMEOUT, ENDED, InBlock(1_000)], 0, RELEASE, RELEASE),
+    "exit after a timeout": ([InBlock(9_000), TIMEOUT, EXIT], 0, EXPIRE, WAIT),
 }
 
 
 def after(events) -> Allowance:
     allowance = Allowance()
     for event in events:
-        if isinstance(event, Cause):
+        if event is TIMEOUT:
+            allowance.note_cancellation(event)
+        elif isinstance(event, InBlock):
+            assert allowance.allow(event.until_ms, is_block=True)
+        elif isinstance(event, Cause):
             allowance.interrupt(event)
         elif event is ENDED:
             allowance.work_has_ended()
@@ -77,5 +98,5 @@ def test_first_of_two_causes_with_the_same_limit_stays():
 
 def test_many_checks_leave_one_record():
     allowance = after(range(1_001))
-    assert len(allowance._ends_ms) == 1
+    assert len(allowance._work.times_ms) == 1
     assert [allowance.left_s(now_ms) for now_ms in (0, 750, 2_000)] == [1, 0.25, 0]
