@@ -14,11 +14,11 @@ import asyncio
 import json
 import os
 import random
-import secrets
 import signal
 import time
 
 import leaderlease
+from leaderlease.client.campaigner import Campaigner
 from support.fence import FencedResource
 from support.renewals import tell_renewals
 
@@ -80,18 +80,36 @@ async def work(lease: leaderlease.Lease, resource: FencedResource | None, hold_s
             end.cancel()
 
 
+class Requests:
+    """Logs each request for the lease, with the nonce that the client has created, before it is sent."""
+
+    def __init__(self, client: leaderlease.Client, log: Log) -> None:
+        campaigner = Campaigner.of(client)
+        self._log, self._start, self._nonce = log, campaigner.start_campaign, ""
+        campaigner.start_campaign = self._start_and_note
+
+    def note(self, kind: str) -> None:
+        """Log an event of the latest request."""
+        self._log.note(kind, self._nonce)
+
+    def _start_and_note(self, *args, **kwargs):
+        started = self._start(*args, **kwargs)
+        self._nonce = started.holder.nonce
+        self.note("asked")
+        return started
+
+
 async def campaign(args: argparse.Namespace, client: leaderlease.Client, log: Log, waking: Waking) -> None:
     """Acquire, hold and release the lease in a loop, or only once with ``--once``."""
     resource = FencedResource(args.resource, args.lease) if args.resource else None
     shortest_s, longest_s = args.hold
     chance = random.Random(args.seed)
+    requests = Requests(client, log)
     while True:
         if args.ask:
-            lease = await ask(args, client, log)
+            lease = await ask(args, client, requests)
         else:
-            nonce = secrets.token_hex(16)
-            log.note("asked", nonce)
-            lease = await client.acquire(args.lease, args.identity, duration=args.duration, nonce=nonce)
+            lease = await client.acquire(args.lease, args.identity, duration=args.duration)
         at_ms = boot_ms()
         log.note("believe", lease.nonce, lease.term, at_ms + lease.remaining() * 1000, at_ms=at_ms)
         waking.lease = lease
@@ -109,24 +127,20 @@ async def campaign(args: argparse.Namespace, client: leaderlease.Client, log: Lo
             return
 
 
-async def ask(args: argparse.Namespace, client: leaderlease.Client, log: Log) -> leaderlease.Lease:
+async def ask(args: argparse.Namespace, client: leaderlease.Client, requests: Requests) -> leaderlease.Lease:
     """Poll for the lease instead of waiting in the queue. After an unknown outcome, the SDK abandons the nonce."""
     while True:
-        nonce = secrets.token_hex(16)
-        log.note("asked", nonce)
         try:
-            answer = await client.try_acquire(
-                args.lease, args.identity, duration=args.duration, timeout=2.0, nonce=nonce
-            )
+            answer = await client.try_acquire(args.lease, args.identity, duration=args.duration, timeout=2.0)
         except leaderlease.OutcomeUnknown:
-            log.note("unknown", nonce)
+            requests.note("unknown")
             continue
         except (leaderlease.QuorumUnavailable, leaderlease.ConnectionFailed) as error:
             print(f"{args.lease} is asked for again: {error}", flush=True)
         else:
             if isinstance(answer, leaderlease.Lease):
                 return answer
-            log.note("denied", nonce)
+            requests.note("denied")
         await asyncio.sleep(ASK_PERIOD_S)
 
 

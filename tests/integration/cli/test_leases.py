@@ -323,7 +323,7 @@ def test_release_command_requires_either_nonce_or_revoke_option(ask: Cli) -> Non
 def test_lock_can_be_released_by_nonce_only_once(ask: Cli, holder: blocking.Client) -> None:
     nonce = holder.acquire("ops/gone", "alice", duration="never").nonce
     assert json.loads(ask("get", "ops/gone", "-o", "json").out)["holder"]["nonce"] == nonce
-    assert ask("release", "ops/gone", "--nonce", nonce).code == 0
+    assert ask("release", "ops/gone", "--nonce", nonce, "--ended").code == 0
     assert json.loads(ask("get", "ops/gone", "-o", "json").out)["state"] == "vacant"
     refused(ask("release", "ops/gone", "--nonce", nonce), 77, "ops/gone")
 

@@ -6,8 +6,9 @@ import re
 
 import pytest
 
-from leaderlease import blocking
+from leaderlease import ConfigError, NotHolder, blocking
 from support.commands import Cli
+from support.refusals import raises, refused
 
 HOUR_MS = 3_600_000
 
@@ -35,9 +36,12 @@ def test_json_output_includes_remaining_time_of_expiring_lease(ask: Cli, endpoin
     assert found == {"name": "nonce/json", "term": 1, "result": "expiring"}
 
 
-def test_release_by_nonce_frees_permanent_lock_immediately(ask: Cli, endpoints: str) -> None:
-    nonce = abandoned(endpoints, "nonce/lock", "never")
-    assert ask("release", "nonce/lock", "--nonce", nonce).out == "nonce/lock released\n"
+def test_s7_release_by_nonce_frees_a_permanent_lock_only_with_ended(ask: Cli, endpoints: str) -> None:
+    with blocking.connect(endpoints) as client:
+        lock = client.acquire("nonce/lock", "alice", duration="never")
+        refused(ask("release", lock.name, "--nonce", lock.nonce), 2, (lock.name, "--ended"))
+        assert lock.renew()
+        assert ask("release", lock.name, "--nonce", lock.nonce, "--ended").out == "nonce/lock released\n"
 
 
 def test_sdk_release_returns_false_if_the_lease_cannot_be_freed_immediately(
@@ -52,11 +56,20 @@ def test_sdk_release_returns_false_if_the_lease_cannot_be_freed_immediately(
     assert nonce not in warning
 
 
-def test_sdk_release_returns_true_for_permanent_lock(endpoints: str) -> None:
-    nonce = abandoned(endpoints, "nonce/sdk-lock", "never")
+def test_s7_sdk_frees_the_permanent_lock_of_another_client_only_if_its_work_has_ended(endpoints: str) -> None:
+    name = "nonce/sdk-lock"
+    nonce = abandoned(endpoints, name, "never")
     with blocking.connect(endpoints) as client:
-        assert client.release("nonce/sdk-lock", nonce=nonce) is True
-        assert client.try_acquire("nonce/sdk-lock", "bob")
+        with raises(ConfigError, name, "release_for"):
+            client.release(name, nonce=nonce)
+        with raises(ConfigError, name, "has_ended"):
+            client.release_for(name, nonce, has_ended=False)
+        with raises(NotHolder, name):
+            client.release(name, nonce="0" * 32)
+        assert not client.try_acquire(name, "bob")
+        assert client.release_for(name, nonce) == 1
+        own = client.acquire(name, "bob", duration="never", timeout=30)
+        assert client.release(name, nonce=own.nonce) is True
 
 
 def test_blocking_client_releases_lease_of_exited_process(endpoints: str) -> None:
@@ -64,12 +77,3 @@ def test_blocking_client_releases_lease_of_exited_process(endpoints: str) -> Non
     with blocking.connect(endpoints) as client:
         assert client.release_for("nonce/ended", nonce) == 1
         assert client.acquire("nonce/ended", "bob", timeout=30).term == 2
-
-
-def test_blocking_client_can_take_over_the_lease_of_an_exited_process_in_the_same_term(endpoints: str) -> None:
-    nonce = abandoned(endpoints, "nonce/resumed")
-    with blocking.connect(endpoints) as client:
-        with client.resume_for("nonce/resumed", "alice", nonce, lambda: 60.0, duration="1h") as lease:
-            assert isinstance(lease, blocking.Lease)
-            assert (lease.term, lease.nonce) == (1, nonce)
-        assert client.acquire("nonce/resumed", "bob", timeout=30).term == 2

@@ -208,7 +208,7 @@ def test_connect_either_accepts_an_argument_or_names_it_in_a_config_error(
         (lambda c: c.acquire(NAME, ""), "identity"),
         (lambda c: c.acquire("noslash", "alice"), "lease name"),
         (lambda c: c.acquire(NAME, "alice", duration="5y"), "duration"),
-        (lambda c: c.acquire(NAME, "alice", nonce="x"), "nonce"),
+        (lambda c: c.release_for(NAME, "x"), "nonce"),
         (lambda c: c.release(NAME), "nonce"),
         (lambda c: c.list(5), "prefix"),
         (lambda c: c.declare(NAME, identities=[5]), "identities"),

@@ -77,7 +77,6 @@ def test_h23_blocking_client_refuses_a_function_whose_call_runs_nothing(client: 
         ("work", partial(client.shards, name, "alice")),
         ("on_lost", partial(client.acquire, name, "alice")),
         ("on_lost", partial(client.try_acquire, name, "alice")),
-        ("on_lost", partial(client.resume_for, name, "alice", "a" * 32, lambda: 1)),
         ("on_lost", lambda on_lost: client.lead(name, "alice", on_lost=on_lost).__enter__()),
     ]
     for field, call in calls:

@@ -16,8 +16,8 @@ NAME = "shop/billing"
 ELSEWHERE = {"blocking"}
 MORE = {"on_lost"}
 """Arguments that only blocking calls need. The async SDK cancels the task instead."""
-INSIDE = {"announce", "disown", "release_for", "resume_for"}
-"""Internal methods that only the client and the sidecar call."""
+INSIDE = {"announce", "disown"}
+"""Internal methods that only the client calls."""
 
 
 def public(home: object) -> set[str]:
@@ -95,3 +95,12 @@ async def test_blocking_elect_reports_new_leader(node: FakeNode) -> None:
         return seen
 
     assert await asyncio.to_thread(program) == [("alice", 1)]
+
+
+@pytest.mark.parametrize("client", [leaderlease.Client, blocking.Client])
+def test_s20_callers_can_name_a_nonce_only_to_release_it(client: type) -> None:
+    calls = {name: inspect.signature(call) for name, call in inspect.getmembers(client, inspect.isfunction)}
+    assert {name for name in public(client) & calls.keys() if "nonce" in calls[name].parameters} == {
+        "release",
+        "release_for",
+    }

@@ -236,9 +236,10 @@ async def test_async_leader_is_cancelled_in_an_outage(quorum: Quorum) -> None:
 
 
 @pytest.mark.slow
-def test_holder_that_does_not_step_down_has_lost_its_lease_on_entry(quorum: Quorum) -> None:
+@pytest.mark.parametrize("duration", [None, "never"])
+def test_holder_that_does_not_step_down_has_lost_its_lease_on_entry(quorum: Quorum, duration: str | None) -> None:
     with blocking.connect() as client:
-        lease = client.acquire(LEASE, "alice")
+        lease = client.acquire(LEASE, "alice", duration=duration)
         with quorum.held_elsewhere(LEASE):
             assert (lease.remaining(), _holder(LEASE)) == (0, "elsewhere")
 

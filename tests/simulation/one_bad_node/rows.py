@@ -17,6 +17,7 @@ from simulation.one_bad_node.cells import CALLER, Play, Scene, brief
 from support.durations import LONG_LEASE
 from support.jobs import START_S
 from support.nodes import JWKS, NAME
+from support.nonces import resume
 from support.served import endpoint
 
 NEVER = "never"
@@ -305,11 +306,11 @@ async def elect_(scene: Scene) -> Any:
     return (await started.get()).term, [first, await leaders.get()]
 
 
-@row("Client.resume_for", **durations(1))
-async def resume_for(scene: Scene, duration: str) -> Any:
+@row(**durations(1))
+async def restarted_sidecar(scene: Scene, duration: str) -> Any:
     before = await exited(scene, duration)
     client = await scene.ready()
-    return scene.track(await client.resume_for(NAME, "alice", before.nonce, lambda: 50, duration=duration)).term
+    return scene.track(await resume(client, NAME, before.nonce, duration=duration, left_s=50)).term
 
 
 # --- holding and releasing -------------------------------------------------------------------------------------------
@@ -354,7 +355,7 @@ async def release_and_get(scene: Scene, duration: str) -> Any:
     return await lease.release(), brief(await client.get(NAME))
 
 
-@row("Client.release", lease=(LONG_LEASE, False), lock=(NEVER, True))
+@row("Client.release", lease=(LONG_LEASE, False))
 async def release_by_name(scene: Scene, duration: str) -> Any:
     lease = await exited(scene, duration)
     return await (await scene.ready()).release(NAME, nonce=lease.nonce)

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.client.blocking.interrupted_requests import Ticket
 from leaderlease.paxos.messages import Accept
 from leaderlease.wire.session import Granted
 from simulation.sets.machines import Machines
+from support.nonces import resume
 from support.served import endpoint, simulate
 
 NAME = "shop/a"
@@ -112,14 +112,14 @@ def test_s5_closing_the_client_releases_what_its_waiter_has_just_won(duration: s
     assert simulate(scenario, Machines) == "vacant"
 
 
-def test_s5_failed_attempt_with_a_supplied_nonce_leaves_its_holder_alone() -> None:
+def test_s5_failed_attempt_with_a_resumed_nonce_leaves_its_holder_alone() -> None:
     async def scenario(cluster: Machines) -> tuple[bool, str]:
         alice, heir = await _client(cluster, "alice", "231"), await _client(cluster, "heir", "1")
         held = await alice.acquire(NAME, "alice", duration="10m")
         cluster.block(lambda opener, *ends: "1" in ends)
         await asyncio.sleep(10)
-        with pytest.raises(leaderlease.QuorumUnavailable):
-            await heir.try_acquire(NAME, "alice", nonce=held.nonce)
+        with pytest.raises(TimeoutError):
+            await resume(heir, NAME, held.nonce, left_s=5)
         cluster.heal()
         state = await _state_later(cluster)
         return held.remaining() > 0, state
@@ -146,14 +146,14 @@ def _node_fails_at_grant(cluster: Machines, call: asyncio.Task[Any]) -> None:
 
 @KINDS
 @pytest.mark.parametrize("fault", [_slow_disks, _cancel_at_grant, _node_fails_at_grant])
-def test_s5_abandoned_request_with_a_supplied_nonce_leaves_its_holder_alone(duration: str, fault: Any) -> None:
+def test_s5_abandoned_request_with_a_resumed_nonce_leaves_its_holder_alone(duration: str, fault: Any) -> None:
     """The nonce holds the same term through another node, so giving up one request does not give up the nonce."""
 
     async def scenario(cluster: Machines) -> tuple[bool, bool]:
         alice, bob = await _client(cluster, "alice", "23"), await _client(cluster, "bob", "32")
         heir = await _client(cluster, "heir", "13")
         held = await alice.acquire(NAME, "alice", duration=duration)
-        call = asyncio.create_task(heir.acquire(NAME, "alice", nonce=held.nonce, timeout=0.05))
+        call = asyncio.create_task(resume(heir, NAME, held.nonce, left_s=0.05))
         fault(cluster, call)
         with pytest.raises((TimeoutError, asyncio.CancelledError)):
             await call
@@ -164,44 +164,15 @@ def test_s5_abandoned_request_with_a_supplied_nonce_leaves_its_holder_alone(dura
     assert simulate(scenario, Machines) == (True, False)
 
 
-@KINDS
-def test_s5_supplied_nonce_is_not_released_if_its_caller_is_interrupted_after_the_grant(duration: str) -> None:
-    """The blocking client does this if a signal arrives before its call returns."""
-
-    async def scenario(cluster: Machines) -> tuple[bool, bool]:
-        alice, heir = await _client(cluster, "alice", "23"), await _client(cluster, "heir", "13")
-        held, ticket = await alice.acquire(NAME, "alice", duration=duration), Ticket()
-        await ticket.redeem(heir.acquire(NAME, "alice", nonce=held.nonce), heir._campaigner.discard_grant)
-        ticket.void()
-        await asyncio.sleep(5)
-        return held.remaining() > 0, bool(await heir.try_acquire(NAME, "bob"))
-
-    assert simulate(scenario, Machines) == (True, False)
-
-
 def test_s7_release_by_nonce_after_a_failed_takeover_lets_the_lease_expire() -> None:
     async def scenario(cluster: Machines) -> bool:
         alice, heir = await _client(cluster, "alice", "23"), await _client(cluster, "heir", "13")
         held = await alice.acquire(NAME, "alice", duration="10m")
         cluster.write_ms = 900
         with pytest.raises(TimeoutError):
-            await heir.resume_for(NAME, "alice", held.nonce, lambda: 0.05)
+            await resume(heir, NAME, held.nonce, left_s=0.05)
         await asyncio.sleep(5)
         await heir.release(NAME, nonce=held.nonce)
         return bool(await heir.try_acquire(NAME, "bob"))
 
     assert not simulate(scenario, Machines)
-
-
-def test_permanent_lock_that_a_failed_call_has_won_is_freed_by_its_supplied_nonce() -> None:
-    async def scenario(cluster: Machines) -> str:
-        alice, nonce = await _client(cluster, "alice", "123"), "a" * 32
-        call = asyncio.create_task(alice.acquire(NAME, "alice", duration="never", nonce=nonce))
-        _cancel_at_grant(cluster, call)
-        with pytest.raises(asyncio.CancelledError):
-            await call
-        assert await _state_later(cluster) == "held"
-        assert await alice.release(NAME, nonce=nonce)
-        return await _state_later(cluster)
-
-    assert simulate(scenario, Machines) == "vacant"

@@ -8,6 +8,7 @@ import pytest
 
 import leaderlease
 from leaderlease.paxos.messages import Peek, Prepare
+from support.nonces import resume, send_release
 from support.served import ServedCluster, endpoint, simulate
 
 NAME = "shop/a"
@@ -33,13 +34,13 @@ def _freeze_node_1_when_it_asks(cluster: ServedCluster) -> None:
 def test_s20_release_of_a_holder_does_not_end_the_next_term_of_its_nonce() -> None:
     async def scenario(cluster: ServedCluster) -> tuple[int, bool, bool]:
         alice = await _client(cluster, "123")
-        first = await alice.acquire(NAME, "alice", duration="never", nonce=NONCE)
+        first = await resume(alice, NAME, NONCE, duration="never")
         _freeze_node_1_when_it_asks(cluster)
         assert await first.release()
         # Neither this client nor its node remembers the release.
         cluster.restart("3")
         heir = await _client(cluster, "3")
-        second = await heir.acquire(NAME, "alice", duration="never", nonce=NONCE)
+        second = await resume(heir, NAME, NONCE, duration="never")
         cluster.heal()
         await asyncio.sleep(2)
         return second.term, second.remaining() > 0, bool(await heir.try_acquire(NAME, "bob"))
@@ -53,15 +54,13 @@ def test_s20_nonce_is_refused_to_every_client_after_a_release_by_nonce(has_ended
     async def scenario(cluster: ServedCluster) -> None:
         alice, other = await _client(cluster, "123"), await _client(cluster, "32")
         if is_held:
-            await other.acquire(NAME, "alice", duration="1s", nonce=NONCE)
+            await resume(other, NAME, NONCE, duration="1s")
         cluster.process("1").is_frozen = True
-        with contextlib.suppress(leaderlease.OutcomeUnknown):
-            await alice.release_for(NAME, NONCE, has_ended=has_ended)
+        with contextlib.nullcontext() if is_held else pytest.raises(leaderlease.NotHolder):
+            await send_release(alice, NAME, NONCE, has_ended=has_ended)
         await asyncio.sleep(2)
-        with pytest.raises(leaderlease.ConfigError, match=NONCE):
-            await alice.acquire(NAME, "alice", nonce=NONCE)
         with pytest.raises(leaderlease.LeaseRefused, match="nonce"):
-            await other.acquire(NAME, "alice", nonce=NONCE)
-        assert await alice.try_acquire("shop/b", "alice", nonce=NONCE)
+            await resume(other, NAME, NONCE)
+        assert await resume(other, "shop/b", NONCE)
 
     simulate(scenario)

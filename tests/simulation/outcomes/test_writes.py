@@ -9,6 +9,7 @@ import pytest
 import leaderlease
 from leaderlease.paxos.messages import Accepted, StepDown
 from leaderlease.wire.session import Done
+from support.nonces import resume, send_release
 from support.rival_writes import read_twice_after_rival_writes
 from support.served import ServedCluster, endpoint, simulate
 
@@ -60,7 +61,7 @@ def test_s7_release_by_nonce_at_a_partitioned_node_of_the_holder_has_an_unknown_
         lease = await holder.acquire(NAME, "alice", duration="15s")
         cluster.block(lambda opener, *ends: "1" in ends)
         with pytest.raises(leaderlease.OutcomeUnknown):
-            await administrator.release_for(NAME, lease.nonce, has_ended=has_ended)
+            await send_release(administrator, NAME, lease.nonce, has_ended=has_ended)
 
     simulate(scenario)
 
@@ -75,7 +76,7 @@ def test_s7_order_to_stop_renewing_is_forgotten_when_its_term_has_expired() -> N
         # Node 3 forgets the nonce, which it would refuse (S20).
         cluster.restart("3")
         cluster.after_request = lambda source, message: orders.extend([message] * (type(message) is StepDown))
-        second = await (await _client(cluster, "312")).acquire(NAME, "alice", duration="1s", nonce=first.nonce)
+        second = await resume(await _client(cluster, "312"), NAME, first.nonce, duration="1s")
         await asyncio.sleep(5)
         return second.remaining(), orders
 
@@ -90,7 +91,7 @@ def test_h23_repeated_revocation_does_not_end_a_later_term_of_the_same_nonce() -
         _hang_before_done(cluster, "1")
         revocation = asyncio.create_task(administrator.revoke(NAME, first.term))
         await asyncio.sleep(0.02)
-        second = await (await _client(cluster, "32")).acquire(NAME, "alice", duration="never", nonce=first.nonce)
+        second = await resume(await _client(cluster, "32"), NAME, first.nonce, duration="never")
         assert not revocation.done()
         await revocation
         return second.term, bool(await holder.verify(NAME, second.term))
@@ -135,7 +136,7 @@ WRITES: dict[str, Write] = {
     "declare": lambda client, lock: client.declare(NAME),
     "revoke": lambda client, lock: client.revoke(NAME, lock.term),
     "step down": lambda client, lock: client.step_down(NAME),
-    "release": lambda client, lock: client.release_for(NAME, lock.nonce, has_ended=False),
+    "release": lambda client, lock: send_release(client, NAME, lock.nonce, has_ended=False),
 }
 
 

@@ -156,7 +156,7 @@ class Actor:
     def want(self, lease: Lease, is_waiting: bool, nonce: str = "") -> None:
         """Start campaigning for the lease, unless this client is already doing so or the lease is marked as idle.
 
-        A ``nonce`` is supplied as by a caller of the SDK. By default, the client takes a new one.
+        A ``nonce`` is resumed, or chosen as by a caller of 0.14.0. By default, the client takes a new one.
         """
         if lease.name in self.campaigns or lease.name in self.world.idle:
             return
@@ -164,7 +164,7 @@ class Actor:
         holder = Holder(self.name.partition("/")[0], "", nonce or f"{self.engine.random.getrandbits(128):032x}")
         duration_ms = 0 if self.world.plan.is_declared else lease.duration_ms
         campaign = self.core.campaigns.start(lease.name, holder, duration_ms, is_waiting, self.clock())
-        campaign.is_supplied = bool(nonce)
+        campaign.is_resumed = bool(nonce)
         campaign.owner = lease
         self.campaigns[lease.name] = campaign
         self.referee.asked(self, campaign)

@@ -1,19 +1,19 @@
 """Random scenes in which clients use a nonce again after its release, while nodes pause and restart (S20).
 
+Only callers of 0.14.0 can do that. Its SDK refuses a nonce that the same client has used, and so do these scenes.
+
 They have seeds of their own, because the checkers that judge a whole run take each nonce for one campaign.
 """
 
 import random
 from typing import Final
 
-from leaderlease.errors import ConfigError
 from simulation.sim.actor import Actor
 from simulation.sim.plan import Lease
 from simulation.sim.scene import DURATION_MS, NAME, Scene
 from simulation.sim.world import Result
 
 ROUNDS: Final = 8
-REFUSED: Final = "a client refused a nonce that it had released"
 REUSED: Final = "a released nonce won a later term"
 PAUSES_MS: Final = (1_500.0, 3_000.0)
 """How long a node pauses during a release. Its client has long since repeated the release elsewhere."""
@@ -34,6 +34,7 @@ class _Rounds:
         scene.pause_ms = 5.0
         self._lease = Lease(NAME, chance.choice([None, None, DURATION_MS]))
         self._released: list[tuple[Actor, str]] = []
+        self._used: set[tuple[Actor, str]] = set()
         self._clients = [scene.client(name, chance.sample(scene.plan.node_names, 3)) for name in ("c0", "c1", "c2")]
 
     def run(self) -> None:
@@ -49,11 +50,10 @@ class _Rounds:
         # The protocol lists as a limit what happens if a nonce returns before a majority has its release.
         nonces = [nonce for owner, nonce in self._released[-2:] if owner is actor or owner.has_finished(nonce)]
         nonce = self._chance.choice(nonces) if nonces and self._chance.random() < 0.8 else ""
-        try:
-            actor.want(self._lease, True, nonce)
-        except ConfigError:
-            scene.counts[REFUSED] += 1
+        if (actor, nonce) in self._used:
             return False
+        actor.want(self._lease, True, nonce)
+        self._used.add((actor, actor.campaigns[NAME].holder.nonce))
         scene.wait()
         if not scene.holds(actor):
             scene.wait(DURATION_MS)

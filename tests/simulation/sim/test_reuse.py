@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from simulation.sim.removals import bring_back
-from simulation.sim.reuse import REFUSED, REUSED, run_seed
+from simulation.sim.reuse import REUSED, run_seed
 
 SEEDS = 150
 
@@ -15,7 +15,6 @@ def test_s20_nonces_that_are_used_again_violate_no_invariant(seeds: int) -> None
     results = [run_seed(seed) for seed in range(seeds)]
     assert {result.seed: result.violation for result in results if result.violation} == {}
     counts = sum((result.counts for result in results), Counter())
-    assert counts[REFUSED] > 0
     assert counts[REUSED] > 0
 
 

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from leaderlease.errors import ConfigError
 from leaderlease.node.engine.grants import ended_nonces
 from leaderlease.node.engine.lease.step import HAS_RELEASED
 from leaderlease.paxos.lease import Holder, Value
@@ -258,7 +257,7 @@ def test_s20_member_forgets_the_oldest_ended_nonce(monkeypatch: pytest.MonkeyPat
     assert [cluster[3].engine.ended_nonces.has_ended(KEY, who.nonce) for who in (ALICE, BOB)] == [False, True]
 
 
-def test_s20_holder_names_its_term_and_refuses_its_nonce_afterwards() -> None:
+def test_s20_holder_names_its_term() -> None:
     cluster = Cluster()
     holding(cluster, who=BOB).release(BOB)
     alice = Program(cluster, 1)
@@ -267,41 +266,25 @@ def test_s20_holder_names_its_term_and_refuses_its_nonce_afterwards() -> None:
     request = alice.core.campaigns.release(campaign, "", alice.now)
     assert request is not None
     assert request.message.term == 2
-    run(cluster, 100, alice)
-    with pytest.raises(ConfigError, match=ALICE.nonce):
-        alice.want(ALICE)
 
 
 @pytest.mark.parametrize(
-    ("duration_ms", "is_supplied", "has_moved", "term"),
+    ("duration_ms", "is_resumed", "has_moved", "term"),
     [(None, False, True, 0), (None, False, False, 1), (None, True, True, 1), (LONG_MS, False, True, 1)],
 )
 def test_s20_only_a_lock_that_a_left_request_could_strand_is_released_without_its_term(
-    duration_ms: int | None, is_supplied: bool, has_moved: bool, term: int
+    duration_ms: int | None, is_resumed: bool, has_moved: bool, term: int
 ) -> None:
     cluster = Cluster()
     alice = Program(cluster, 1)
     campaign = alice.want(ALICE, duration_ms=duration_ms)
-    campaign.is_supplied = is_supplied
+    campaign.is_resumed = is_resumed
     if has_moved:
         alice.connect(2)
     run(cluster, 500, alice)
     request = alice.core.campaigns.release(campaign, "", alice.now)
     assert request is not None
     assert request.message.term == term
-
-
-@pytest.mark.parametrize("is_holder", [True, False])
-def test_s20_client_refuses_a_nonce_only_for_the_lease_that_it_has_released_by_that_nonce(is_holder: bool) -> None:
-    cluster = Cluster()
-    alice = Program(cluster, 1)
-    alice.core.exchange.ask(_release(0, is_holder=is_holder), alice.now)
-    run(cluster, 100, alice)
-    with pytest.raises(ConfigError, match=ALICE.nonce):
-        alice.want(ALICE)
-    other = alice.want(ALICE, "shop/other")
-    run(cluster, 100, alice)
-    assert alice.believed() == [other]
 
 
 @pytest.mark.parametrize("is_declared", [True, False], ids=["declared", "prepared in advance"])

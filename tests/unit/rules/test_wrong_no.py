@@ -267,11 +267,11 @@ def test_write_has_an_unknown_outcome_if_the_node_refuses_a_later_frame() -> Non
     assert errors == [OutcomeUnknown, RemoteProtocolError]
 
 
-def releases_after_giving_up(*, has_moved: bool, is_supplied: bool = False) -> int:
+def releases_after_giving_up(*, has_moved: bool, is_resumed: bool = False) -> int:
     """Return how often a client releases a nonce that it has given up, if the nodes never find it."""
     world = session.World()
     campaign, _ = world.ask()
-    campaign.is_supplied = is_supplied
+    campaign.is_resumed = is_resumed
     if has_moved:
         world.cut()
         world.connect()
@@ -311,4 +311,4 @@ def test_s5_releases_of_many_failed_attempts_are_repeated_a_few_at_a_time() -> N
 
 
 def test_s5_nonce_that_the_caller_has_chosen_is_not_released_when_its_request_is_given_up() -> None:
-    assert releases_after_giving_up(has_moved=True, is_supplied=True) == 0
+    assert releases_after_giving_up(has_moved=True, is_resumed=True) == 0

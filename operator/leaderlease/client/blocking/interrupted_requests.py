@@ -6,7 +6,7 @@ cancels the request, or releases the lease if it was already granted, so no leas
 
 import asyncio
 import os
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any
 
@@ -21,20 +21,13 @@ class Ticket:
         self._process = os.getpid()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._task: asyncio.Task[Any] | None = None
-        self._release: Callable[[Grant], None] | None = None
         self._grant: Grant | None = None
         self._is_void = False
 
-    async def redeem(
-        self, asked: Coroutine[Any, Any, Lease | Denied], release: Callable[[Grant], None]
-    ) -> Lease | Denied:
-        """Await the lease request ``asked``, or raise ``CancelledError`` if ``void`` was already called.
-
-        If ``void`` is called after the lease is granted, ``release`` is used to release the lease.
-        """
+    async def redeem(self, asked: Coroutine[Any, Any, Lease | Denied]) -> Lease | Denied:
+        """Await the lease request ``asked``, or raise ``CancelledError`` if ``void`` was already called."""
         self._loop = asyncio.get_running_loop()
         self._task = asyncio.current_task()
-        self._release = release
         if self._is_void:
             asked.close()
             raise asyncio.CancelledError
@@ -54,5 +47,5 @@ class Ticket:
     def _cancel_or_release(self) -> None:
         if self._task is not None:
             self._task.cancel()
-        elif self._grant is not None and self._release is not None:
-            self._release(self._grant)
+        elif self._grant is not None:
+            self._grant.abandon()

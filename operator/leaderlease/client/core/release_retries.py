@@ -3,7 +3,7 @@
 That node may have proposed the nonce. The first release then finds nothing at its majority, and the value can still be
 chosen afterwards. Only the client can end it: a node cannot tell it from a lease whose holder has died.
 
-Only a nonce that no caller has chosen or seen belongs here, because a late release would end any new term of it.
+Only a nonce that no caller has seen belongs here, because a release would end work under it.
 """
 
 from typing import Final
@@ -33,11 +33,6 @@ class ReleaseRetries:
         """Schedule the releases of a nonce, unless they are scheduled already."""
         if nonce not in self._pending and len(self._pending) < LEFTOVERS_MAX:
             self._pause(name, nonce, PAUSE_FIRST_MS, now)
-
-    def discard(self, nonce: str, now: Instant) -> None:
-        """Cancel the releases of a nonce."""
-        if self._pending.pop(nonce, None) is not None:
-            self._timers.set(nonce, now, float("inf"))
 
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until the next release, or infinity."""

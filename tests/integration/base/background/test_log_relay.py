@@ -138,24 +138,21 @@ def test_every_client_logger_uses_the_background_thread() -> None:
     assert {name for name in names if logging.getLogger(name).filters} == names != set()
 
 
-@pytest.mark.parametrize("callback", first_in_ci(["on_lost", "on_new_leader", "remaining"]))
+@pytest.mark.parametrize("callback", first_in_ci(["on_lost", "on_new_leader"]))
 async def test_blocking_client_keeps_renewing_while_a_callback_hangs(callback: str, quorum: FakeQuorum) -> None:
     entered, go = threading.Event(), threading.Event()
 
-    def block(*_: object) -> float:
+    def block(*_: object) -> None:
         entered.set()
         go.wait(2 * PATIENCE_S)
-        return 60.0
 
     def provoke(client: blocking.Client) -> None:
         if callback == "on_lost":
             client.let_expire(client.acquire("shop/b", "me", duration=LONG_LEASE, on_lost=block))
-        elif callback == "on_new_leader":
+        else:
             blocking.elect(
                 client, "shop/b", "me", on_started=lambda _: go.wait(), on_new_leader=block, duration=LONG_LEASE
             )
-        else:
-            client.resume_for("shop/b", "me", "b" * 32, block, duration=LONG_LEASE)
 
     def hold() -> None:
         with blocking.connect(quorum.nodes[0].endpoint) as client, client.lead("shop/a", "me", duration=SHORT_LEASE):

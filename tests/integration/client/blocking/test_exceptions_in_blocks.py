@@ -179,10 +179,10 @@ async def test_h23_block_that_is_never_left_lets_its_lease_expire_and_says_so(
 
 
 @pytest.mark.parametrize("duration", ["1h", "never"])
-async def test_interrupted_wait_treats_a_lease_with_a_supplied_nonce_like_any_other(
+async def test_interrupted_wait_lets_a_lease_expire_and_releases_a_permanent_lock_later(
     holder: Holder, quorum: FakeQuorum, clock: StoppedClock, monkeypatch: pytest.MonkeyPatch, duration: str
 ) -> None:
-    lease = await asyncio.to_thread(holder.client.acquire, NAME, "alice", duration=duration, nonce="a" * 32)
+    lease = await asyncio.to_thread(holder.client.acquire, NAME, "alice", duration=duration)
     lease.check(0.01)
 
     def interrupted(work: Any, *, is_kept: bool) -> None:

@@ -6,7 +6,6 @@ import pytest
 
 from leaderlease.client.core.campaign import Phase
 from leaderlease.client.core.events import Lapsed, Replied
-from leaderlease.errors import ConfigError
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.fakenode import HELLO
@@ -70,14 +69,11 @@ def test_r6_h23_lease_lost_during_failover_is_left_to_expire(world: World) -> No
     assert world.keepalive(1_000).dropped == (A,)
 
 
-def test_r6_h18_nonce_of_a_cancelled_request_cannot_be_reused(world: World) -> None:
-    """The cancellation is marked as final, and a grant that arrives afterwards is released."""
+def test_r6_h18_cancellation_is_final_and_a_later_grant_is_released(world: World) -> None:
     campaign, asked = world.want("a")
     world.core.campaigns.abandon(campaign, world.now)
     (cancel,) = world.sent(wire.CancelRequest)
     assert (cancel.request, cancel.is_final) == (asked.request, True)
-    with pytest.raises(ConfigError, match=f"{A}.*was cancelled"):
-        world.core.campaigns.start("shop/a", Holder("a", "", A), 3_000, False, world.now)
     assert released(world.hear(granted(world.node, asked))) == [A]
 
 
@@ -104,19 +100,12 @@ def test_r6_h35_client_sends_a_release_on_reconnect_if_an_acquire_was_cancelled_
 
 
 def test_r6_h35_client_sends_a_release_if_an_acquire_is_denied_after_a_reconnect(world: World) -> None:
-    """The node that the client was previously connected to may still grant the lease.
-
-    The nonce cannot be used for another lease until a node responds to the release.
-    """
+    """The node that the client was previously connected to may still grant the lease."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
     asked = of(world.connect(), wire.AcquireRequest)[0]
     (release,) = world.hear(wire.Denied(asked.request, campaign.name, None, 1, None))
     assert (campaign.phase, release.nonce, release.is_holder) == (Phase.ENDED, A, True)
-    with pytest.raises(ConfigError, match="in use"):
-        world.core.campaigns.start("shop/b", campaign.holder, 3_000, False, world.now)
-    world.hear(wire.Failed(release.request, "not_holder", "the lease is not held with this nonce"))
-    world.core.campaigns.start("shop/b", campaign.holder, 3_000, False, world.now)
 
 
 def test_r6_h35_client_sends_a_release_on_reconnect_if_its_cancellation_may_have_been_lost(world: World) -> None:
@@ -142,13 +131,13 @@ def test_h23_lost_lease_is_not_released_at_a_node_that_has_answered_no_keepalive
     assert (campaign.phase, released(sent)) == (Phase.ENDED, [])
 
 
-def test_cancelled_requests_with_supplied_nonces_do_not_use_up_the_leases_of_a_client(
+def test_cancelled_requests_with_resumed_nonces_do_not_use_up_the_leases_of_a_client(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.client.core.campaigns.CANCELLED_MAX", 1)
     for letter in "abc":
         campaign, _ = world.want(letter)
-        campaign.is_supplied = True
+        campaign.is_resumed = True
         world.core.campaigns.abandon(campaign, world.now)
         world.sent()
     assert list(world.core.campaigns.by_nonce) == ["c" * 32]
