@@ -18,6 +18,7 @@ from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.endpoints import LeaseEndpoints, code_of, declare
+from support.hanging import HangingFile
 from support.refusals import names
 from support.relay import Relay
 from support.sidecars import ask
@@ -128,6 +129,24 @@ def test_l8_restarted_endpoint_continues_the_term_whatever_is_declared_by_then(
     assert code_of(endpoint.put("b", 60)) == (409, "OtherClaimant")
     assert endpoint.until_accepted("a", 60) == term
     assert client.get(lease).duration_ms == 600_000
+
+
+def test_s20_endpoint_sends_no_release_while_its_next_process_could_resume_the_term(
+    endpoints: LeaseEndpoints, client: blocking.Client, lease: str
+) -> None:
+    """The release could arrive late, and start the next holder beside the resumed one."""
+    endpoint = endpoints.start("pod", lease, *NO_GRACE)
+    term = endpoint.until_accepted("a")
+    endpoint.until_saved()
+    (record,) = endpoint.state.glob("*.nonce")
+    with contextlib.closing(HangingFile(record.with_name(f".{record.name}.tmp"))) as file:
+        endpoint.until_accepted("a", 3)
+        file.until_hanging()
+        assert code_of(endpoint.put("")) == (200, "")
+        until("the endpoint has decided", lambda: "--state-dir" in endpoint.output or not client.verify(lease, term))
+        endpoint.kill()
+    assert client.verify(lease, term)
+    assert endpoint.start().until_accepted("a") == term
 
 
 def test_l8_closing_lease_is_neither_resumed_nor_released_by_the_next_process(
