@@ -159,9 +159,9 @@ class History:
         """Delete the disks of two nodes, and recover the quorum with ``--era 1``."""
         with blocking.connect(self.quorum.endpoints) as client:
             client.declare("fleet/carried", duration="1s")
-            for name, (identity, nonce, _) in self.holders.items():
+            for name, (_, nonce, _) in self.holders.items():
                 if name.startswith(("leases/", "sets/")):
-                    client.acquire(name, identity, nonce=nonce).release()
+                    client.release_for(name, nonce)
         time.sleep(SETTLE_S)
         survivor, *lost = self.quorum.nodes
         for node in lost:

@@ -79,7 +79,8 @@ def test_json_output_for_permanent_locks_is_backward_compatible(shell: Shell) ->
     lock = shell.json("get", "cli/lock")
     PROMISES.check_shape("cli.get NAME", lock)
     PROMISES.check_shape("cli.get", shell.json("get", "--prefix", "cli/lock"))
-    PROMISES.check_shape("cli.release --nonce", shell.json("release", "cli/lock", "--nonce", lock["holder"]["nonce"]))
+    released = shell.json("release", "cli/lock", "--nonce", lock["holder"]["nonce"], "--ended")
+    PROMISES.check_shape("cli.release --nonce", released)
 
 
 def test_json_output_for_a_revocation_is_backward_compatible(shell: Shell) -> None:

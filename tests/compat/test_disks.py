@@ -14,6 +14,7 @@ from compat.sdk import fields
 from compat.shell import Shell
 from leaderlease import LeaseRefused, blocking
 from leaderlease.wire.session.job_records import STARTS_MAX
+from support.nonces import resume_blocking
 from support.processes import Quorum
 from support.releases import RELEASES, V0_1_1, V0_13_0, Release
 from support.waiting import PATIENCE_S
@@ -116,7 +117,7 @@ def test_j1_records_of_jobs_survive_an_upgrade_and_still_decide_which_call_runs(
 def test_quorum_can_grant_leases_and_compact_after_an_upgrade(opened: Opened) -> None:
     client, before = opened.client, opened.stored["membership"]
     for name, (identity, nonce, term) in opened.stored["holders"].items():
-        with client.acquire(name, identity, nonce=nonce, timeout=PATIENCE_S) as lease:
+        with resume_blocking(client, name, nonce, identity=identity, left_s=PATIENCE_S) as lease:
             assert lease.term == term, name
     for name, term in {"never/held": before["floor"], **opened.stored["terms"]}.items():
         # For a key or a shard, this declares its set, which keeps its kind.

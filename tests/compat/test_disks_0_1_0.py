@@ -15,6 +15,7 @@ from compat.promises import PROMISES
 from compat.sdk import fields
 from compat.shell import Shell, until_printed
 from leaderlease import blocking
+from support.nonces import resume_blocking
 from support.releases import V0_1_0
 from support.waiting import PATIENCE_S
 
@@ -103,12 +104,13 @@ class TestWithoutChanges:
 
 def test_old_nonces_still_work_and_terms_keep_increasing_after_upgrade(disks: Path) -> None:
     with served(disks) as client:
-        lease = client.try_acquire("leases/long", "dora", nonce=HOLDERS["leases/long"]["nonce"])
-        assert lease
+        lease = resume_blocking(
+            client, "leases/long", HOLDERS["leases/long"]["nonce"], identity="dora", left_s=PATIENCE_S
+        )
         assert lease.term == HOLDERS["leases/long"]["term"]
         lease.release()
         for name in ("locks/migration", "locks/backup", "locks/sidecar"):
-            client.release(name, nonce=HOLDERS[name]["nonce"])
+            client.release_for(name, HOLDERS[name]["nonce"])
         for name, term in STORED["terms"].items():
             client.declare(name, duration="10s", after=client.declaration(name).generation)
             with client.acquire(name, "next", timeout=PATIENCE_S) as lease:

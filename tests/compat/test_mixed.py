@@ -8,7 +8,7 @@ import pytest
 
 from compat.mixed import LATEST, PROGRAMS, level_of, mixed_quorum, run_client, stop_cleanly, versions
 from compat.shell import Shell
-from leaderlease import NotHolder, __version__, blocking
+from leaderlease import ConfigError, NotHolder, __version__, blocking
 from leaderlease.client.queries import declare_spec
 from leaderlease.wire.session import LEVEL, Spec
 from support.durations import LONG_LEASE
@@ -64,7 +64,9 @@ def test_releasing_a_timed_lease_by_nonce_does_not_free_it_early_on_older_nodes(
         assert not client.try_acquire(lease.name, "bob")
         with pytest.raises(NotHolder):
             client.release(lease.name, nonce=lock.nonce)
-        assert client.release(lock.name, nonce=lock.nonce) is True
+        with pytest.raises(ConfigError, match="release_for"):
+            client.release(lock.name, nonce=lock.nonce)
+        assert lock.renew()
         assert client.release_for(lease.name, lease.nonce) == lease.term
 
 

@@ -56,8 +56,7 @@ def test_other_clients_can_see_the_holder_and_ask_it_to_step_down(
 
 def test_revoked_lock_is_lost_and_next_holder_gets_higher_term(client: blocking.Client, other: blocking.Client) -> None:
     on_lost = threading.Event()
-    nonce = secrets.token_hex(16)
-    lock = other.acquire("blocking/lock", "bob", duration="never", timeout=30, nonce=nonce, on_lost=on_lost.set)
+    lock = other.acquire("blocking/lock", "bob", duration="never", timeout=30, on_lost=on_lost.set)
     assert isinstance(lock, blocking.Lease)
     with contextlib.closing(client.watch("blocking/lock", since=0)) as changes:
         assert next(changes).kind == "state"

@@ -100,11 +100,9 @@ async def test_step_down_request_cancels_lead_block_and_releases_the_lease(clien
 
 
 async def test_try_acquire_returns_a_lease_or_a_denial(client: Client, other: Client) -> None:
-    nonce = secrets.token_hex(16)
-    lease = await client.try_acquire("sdk/try", "alice", duration=30, timeout=30, nonce=nonce)
+    lease = await client.try_acquire("sdk/try", "alice", duration=30, timeout=30)
     assert isinstance(lease, leaderlease.Lease)
     assert lease
-    assert lease.nonce == nonce
     denied = await other.try_acquire("sdk/try", "bob")
     assert isinstance(denied, leaderlease.Denied)
     assert not denied
@@ -130,7 +128,7 @@ async def test_permanent_lock_can_be_released_by_nonce(client: Client, other: Cl
         denied = await client.try_acquire("sdk/never", "alice")
         assert isinstance(denied, leaderlease.Denied)
         PROMISES.check_shape("sdk.Denied", fields(denied))
-        assert await client.release("sdk/never", nonce=lock.nonce, successor="", timeout=30) is True
+        assert await client.release_for("sdk/never", lock.nonce, successor="", timeout=30) == lock.term
 
 
 async def test_invalid_lease_name_raises_config_error(client: Client) -> None:
