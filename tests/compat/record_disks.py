@@ -99,7 +99,7 @@ class History:
             client.declare("fleet/removed", duration="5s")
             client.withdraw("fleet/removed")
             client.declare("locks/migration", duration="never", identities=["alice", "bob"])
-            client.declare("fleet/sealed")
+            client.declare("fleet/sealed", duration="3s")
             declare(self.quorum.endpoints, "fleet/sealed", Spec(16_000, replaces="kube-system/my.controller"))
             client.set_keys("https://issuer", "leaderlease", KEYS)
             for name, identity in (("migration", "alice"), ("backup", "Zoë 東京"), ("revoked", "eve")):
@@ -115,7 +115,7 @@ class History:
             client.declare("sets/paused", keys=True, mode="Paused", identities=["alice"], service_accounts=["billing"])
             client.declare("sets/largest", shards=256, pods=["uid-x"])
             client.declare("sets/removed", keys=True)
-            client.declare("sets/retired", shards=2)
+            client.declare("sets/retired", shards=2, mode="Active")
             for times, part in enumerate(("jobs/Report_4.2:a-b", f"jobs/{'k' * 128}", "queues/15", "retired/1"), 1):
                 self.use(f"sets/{part}", times=times)
             client.withdraw("sets/removed")

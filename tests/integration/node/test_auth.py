@@ -69,7 +69,7 @@ async def test_pod_can_acquire_only_leases_for_which_it_is_authorized(secured: S
             with pytest.raises(leaderlease.LeaseRefused, match=OWN_NAMESPACE):
                 await pod.acquire("bank/vault", "billing-1", timeout=PATIENCE_S)
             with pytest.raises(leaderlease.LeaseRefused, match=ADMINISTRATOR):
-                await pod.declare("shop/billing", duration="2s")
+                await pod.declare("shop/billing", duration="2s", service_accounts=["billing"], pods=None)
             seen = await pod.get("shop/billing")
             assert seen is not None
             assert seen.holder is not None

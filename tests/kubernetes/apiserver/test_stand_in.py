@@ -41,7 +41,7 @@ class Scene:
     def replace_active(self) -> Lease:
         """Stop the active replica, and hold its lease instead, without ever writing. No standby can take over."""
         self.active.stop()
-        self.client.declare(OWN, duration="10m")
+        self.client.declare(OWN, duration="10m", source="")
         return self.client.acquire(OWN, "another replica")
 
     def change_holder(self) -> None:
