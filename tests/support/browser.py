@@ -51,9 +51,11 @@ def record_problems(context: BrowserContext) -> list[str]:
     problems: list[str] = []
 
     def on_console(message: ConsoleMessage) -> None:
+        path = urlsplit(message.location["url"]).path
         is_failed_call = message.text.startswith("Failed to load resource") and "/api/" in message.location["url"]
-        is_late_icon = urlsplit(message.location["url"]).path == ICON and any(map(message.text.endswith, SERVER_GONE))
-        is_expected = is_late_icon or (is_failed_call and "status of 500" not in message.text)
+        is_late_icon = path.endswith(ICON) and any(map(message.text.endswith, SERVER_GONE))
+        is_without_secret = path in ("/", "/favicon.ico") and "status of 403" in message.text
+        is_expected = is_late_icon or is_without_secret or (is_failed_call and "status of 500" not in message.text)
         if message.type in ("error", "warning") and not is_expected:
             problems.append(f"console: {message.text} ({message.location['url']})")
 

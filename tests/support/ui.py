@@ -22,6 +22,10 @@ from support.waiting import PATIENCE_S, until
 
 LEADERLEASE = (sys.executable, "-m", "leaderlease")
 POLL_S = 0.1
+PATHS = ("/", "/static/main.js", "/api/state", "/api/why?name=shop/billing", "/api/scenes", "/api/scenes/play")
+"""One path of each route."""
+ADDRESS = re.compile(r"http://127\.0\.0\.1:(\d+)(\S*)/ ")
+"""The printed address. Its groups are the port, and the path of the secret."""
 
 
 class Reply(NamedTuple):
@@ -35,13 +39,18 @@ class Reply(NamedTuple):
 
 
 class Ui(Program):
-    """The command as a context manager. It listens on a free port, and on the same one after a restart."""
+    """The command as a context manager. It listens on a free port, and on the same one after a restart.
+
+    Attributes:
+        root: The secret path of the printed address, without its last slash.
+    """
 
     def __init__(
         self, folder: Path, endpoints: Sequence[str], *options: str | Path, program: Sequence[str] = LEADERLEASE
     ) -> None:
         super().__init__("leaderlease ui", folder / "ui.log")
         self.port = 0
+        self.root = ""
         self._program = program
         self._options = [*(["--endpoints", ",".join(endpoints)] if endpoints else []), *map(str, options)]
 
@@ -57,7 +66,7 @@ class Ui(Program):
 
     @property
     def url(self) -> str:
-        return f"http://127.0.0.1:{self.port}/"
+        return f"http://127.0.0.1:{self.port}{self.root}/"
 
     def start(self) -> None:
         """Start the command, and wait until it has printed its address."""
@@ -66,13 +75,23 @@ class Ui(Program):
         command = [*self._program, "ui", "--listen", f"127.0.0.1:{self.port}", *self._options]
         self.launch(command, environment)
 
-        def printed_address() -> re.Match[str] | None:
+        def is_printed() -> bool:
             assert self.is_running, self.tail()
-            return re.search(r"http://127\.0\.0\.1:(\d+)/", self.output[before:])
+            return self.take_address(self.output[before:])
 
-        self.port = int(until("the address is printed", printed_address)[1])
+        until("the address is printed", is_printed)
 
-    def request(self, path: str, method: str = "GET", headers: Mapping[str, str] | None = None) -> Reply:
+    def take_address(self, output: str) -> bool:
+        """Use the address in the output of the command, and return whether there is one."""
+        if found := ADDRESS.search(output):
+            self.port, self.root = int(found[1]), found[2]
+        return found is not None
+
+    def request(
+        self, path: str, method: str = "GET", headers: Mapping[str, str] | None = None, *, root: str | None = None
+    ) -> Reply:
+        """Request a path below the printed address, or below ``root``."""
+        path = (self.root if root is None else root) + path
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)
         try:
             connection.request(method, path, headers=dict(headers or {}))

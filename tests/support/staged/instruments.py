@@ -19,6 +19,7 @@ from support.staged.shop import ENDPOINTS, NAMESPACE, Shop
 from support.ui import serve
 
 TIMEOUT_S = 5.0
+SECRET = "5ec2e7"
 
 
 class Said(NamedTuple):
@@ -53,7 +54,7 @@ class Page:
         self._shop = shop
 
     def _get(self, path: str) -> Any:
-        status, text = self._shop.run(self._shop.request("GET", f"http://127.0.0.1:{PORT_DEFAULT}/api/{path}"))
+        status, text = self._shop.run(self._shop.request("GET", f"http://127.0.0.1:{PORT_DEFAULT}/{SECRET}/api/{path}"))
         assert status == 200, text
         return json.loads(text)
 
@@ -72,11 +73,13 @@ class Page:
 def page(shop: Shop) -> Iterator[Page]:
     """Run ``leaderlease ui``, and keep a tab open for long enough that it has loaded."""
     connection = Connection(ENDPOINTS, shop.tls, TIMEOUT_S)
-    serving = shop.laptop.start(serve(connection, PORT_DEFAULT))
     tab = Page(shop)
-    for _ in range(round(TIMEOUT_S)):
-        shop.wait(1)
-        tab.state()
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr("leaderlease.cli.ui.secret.new_secret", lambda: SECRET)
+        serving = shop.laptop.start(serve(connection, PORT_DEFAULT))
+        for _ in range(round(TIMEOUT_S)):
+            shop.wait(1)
+            tab.state()
     yield tab
     serving.cancel()
 

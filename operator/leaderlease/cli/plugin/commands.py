@@ -216,6 +216,8 @@ def ui(settings: Settings, listen: tuple[str, int]) -> None:
     The page lists the leases of the namespace that -n or the context names. If the context's namespace is `default`,
     it lists all leases.
 
+    Open the printed address. It contains a secret, which keeps the other users of this machine out.
+
     \b
     kubectl leaderlease ui
     kubectl leaderlease ui -n shop --listen 127.0.0.1:0

@@ -42,7 +42,7 @@ def _parse_loopback(text: str, field: str) -> tuple[str, int]:
             field,
             text,
             f"a loopback address such as 127.0.0.1:{PORT_DEFAULT}, because the page uses your credentials and has no "
-            f"login; to open it from another machine, run `{tunnel}` there",
+            f"TLS; to open it from another machine, run `{tunnel}` there",
         )
     # This name can have two addresses, and port 0 would give each another port.
     return "127.0.0.1" if host == "localhost" else host, port
@@ -67,6 +67,8 @@ def ui(listen: tuple[str, int], connection: Connection) -> None:
 
     The page shows the members of the quorum, every lease with its holder and terms, and why a lease has no leader. It
     also shows step by step how Paxos decides, which needs no quorum.
+
+    Open the printed address. It contains a secret, which keeps the other users of this machine out.
 
     \b
     leaderlease ui
@@ -122,6 +124,7 @@ async def serve_page(
     from leaderlease.cli.survey import ask_state
     from leaderlease.cli.ui.answers import Answers
     from leaderlease.cli.ui.monitor import Monitor
+    from leaderlease.cli.ui.secret import new_secret
     from leaderlease.cli.ui.server import Site
 
     connection = directory.connection
@@ -143,12 +146,13 @@ async def serve_page(
         own_prefix=_own_prefix(connection),
     )
     answers = Answers(explain, monitor.version_of)
-    server = Server(Site(monitor, answers).handle)
+    secret = new_secret()
+    server = Server(Site(monitor, answers, secret).handle)
     address = await _listen(server, *listen)
     reading = asyncio.create_task(monitor.run())
     try:
         with _on_stop_signal(reading.cancel):
-            click.echo(f"The page is at http://{address}/ until you press Ctrl-C.")
+            click.echo(f"The page is at http://{address}/{secret}/ until you press Ctrl-C.")
             await asyncio.wait([reading])
         if not reading.cancelled():
             reading.result()

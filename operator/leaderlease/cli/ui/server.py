@@ -16,6 +16,7 @@ from leaderlease.base.parsing.names import parse_lease
 from leaderlease.cli.ui.answers import Answers
 from leaderlease.cli.ui.monitor import Monitor
 from leaderlease.cli.ui.scenes.api import catalog, play
+from leaderlease.cli.ui.secret import admit
 from leaderlease.errors import ConfigError
 
 CONTENT_TYPES: Final = {
@@ -39,9 +40,10 @@ HEADERS: Final = (
 
 
 class Site:
-    """Answers the requests of browsers."""
+    """Answers the requests of browsers. All routes are below ``/SECRET``."""
 
-    def __init__(self, monitor: Monitor, answers: Answers) -> None:
+    def __init__(self, monitor: Monitor, answers: Answers, secret: str) -> None:
+        self._secret = secret
         self._monitor = monitor
         self._answers = answers
         self._files = {
@@ -64,7 +66,8 @@ class Site:
         """Return the response to a request. Errors have the security headers, too."""
         try:
             check_same_origin(request)
-            answer = self._router.handle(request)
+            admitted = admit(request, self._secret)
+            answer = self._router.handle(admitted) if isinstance(admitted, Request) else admitted
             response = answer if isinstance(answer, Response) else await answer
         except HttpError as error:
             response = error.response()

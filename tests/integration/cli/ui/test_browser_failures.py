@@ -170,7 +170,7 @@ def test_narrow_window_shows_a_degraded_quorum(page: Page, ui: Ui, quorum: Local
         assert_fits(page)
 
 
-def test_page_is_out_of_date_while_its_server_hangs_or_is_gone_and_reconnects(
+def test_page_is_out_of_date_while_its_server_hangs_or_is_gone_and_follows_the_new_address(
     page: Page, ui: Ui, client: blocking.Client
 ) -> None:
     lock = client.acquire(NAME, "alice", duration="never")
@@ -193,6 +193,9 @@ def test_page_is_out_of_date_while_its_server_hangs_or_is_gone_and_reconnects(
     client.acquire(NAME, "carol", duration="never")
     client.withdraw("shop/old")
     ui.start()
+    expect(page.locator("#banner")).to_contain_text("open the new address")
+    page.context.new_page().goto(ui.url)
+    expect(page).to_have_url(f"{ui.url}#/leases/{NAME}")
     expect_leader(page, "carol")
     expect(row_of(page, "shop/old")).to_have_count(0)
 

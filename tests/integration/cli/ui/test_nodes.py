@@ -120,7 +120,7 @@ async def test_prefix_limits_the_list_and_sessions_do_not_depend_on_tabs(
             for name in ("shop/billing", "bank/vault"):
                 await client.declare(name)
             serving = asyncio.create_task(serve(connection, ui.port, "shop/"))
-            await until_async(lambda: ui.url in capsys.readouterr().out)
+            await until_async(lambda: ui.take_address(capsys.readouterr().out))
             assert (await client.status()).sessions == 1
             for _ in range(2):
                 tabs = [Tab(ui) for _ in range(20)]

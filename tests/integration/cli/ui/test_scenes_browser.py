@@ -119,15 +119,18 @@ def test_late_response_does_not_replace_the_scene_that_was_opened_since(page: Pa
 def test_step_without_a_server_is_reported_and_can_be_repeated(page: Page, tmp_path: Path) -> None:
     with Ui(tmp_path, [f"127.0.0.1:{free_ports(1)[0]}"]) as ui:
         open_scene(page, ui, "promise", "Alice asks node 3")
-        ui.stop()
+        page.route("**/play?*", lambda route: route.abort("connectionrefused"), times=1)
         button(page, "Next step").click()
         expect(page.locator(".scenes [role=alert]")).to_contain_text("does not answer")
         expect(narration(page)).to_contain_text("to begin")
-        ui.start()
         button(page, "Try again").click()
         expect(narration(page)).to_contain_text("Step 1,")
         expect(page.locator(".scenes [role=alert]")).to_be_empty()
         expect(button(page, "Next step")).to_be_focused()
+        ui.stop()
+        ui.start()
+        button(page, "Next step").click()
+        expect(page.locator(".scenes [role=alert]")).to_contain_text("open the whole address")
 
 
 def test_narrow_window_shows_everything_and_reduced_motion_stops_the_arrows(page: Page, lone_ui: Ui) -> None:

@@ -5,14 +5,12 @@ import re
 import pytest
 
 from support.refusals import refused
-from support.ui import Tab, Ui
-
-PATHS = ("/", "/static/main.js", "/api/state", "/api/why?name=shop/billing", "/api/scenes", "/api/scenes/play")
+from support.ui import PATHS, Tab, Ui
 
 
 def test_every_file_that_the_page_names_is_served_with_its_type(lone_ui: Ui) -> None:
     types = {"js": "text/javascript; charset=utf-8", "css": "text/css; charset=utf-8", "svg": "image/svg+xml"}
-    waiting = set(re.findall(r'(?:src|href)="([^#"]+)"', lone_ui.request("/").text))
+    waiting = {f"/{path}" for path in re.findall(r'(?:src|href)="([^#"]+)"', lone_ui.request("/").text)}
     served = set()
     while waiting:
         served.add(path := waiting.pop())

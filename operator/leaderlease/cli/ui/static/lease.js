@@ -22,7 +22,7 @@ export class LeasePane {
     this.element = element;
     this.#store = store;
     this.#poll = new Poll({
-      address: () => `/api/why?name=${encodeURIComponent(this.#name)}`,
+      address: () => `api/why?name=${encodeURIComponent(this.#name)}`,
       take: (answer, isOk) => {
         this.#answer = { ...answer, jobs: jobsOf(answer) };
         // A name that is invalid stays so.

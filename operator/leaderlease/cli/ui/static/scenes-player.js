@@ -72,7 +72,7 @@ export class Player {
     const query = new URLSearchParams({ scene, inputs: inputs.join(".") });
     let frame, failure;
     try {
-      frame = await getJson(`/api/scenes/play?${query}`, request.signal);
+      frame = await getJson(`api/scenes/play?${query}`, request.signal);
     } catch (error) {
       failure = error;
     }

@@ -19,7 +19,7 @@ export function mountScenes(element) {
   async function load() {
     let catalog;
     try {
-      catalog = await getJson("/api/scenes");
+      catalog = await getJson("api/scenes");
     } catch (error) {
       failure.show(error.message, load);
       return;

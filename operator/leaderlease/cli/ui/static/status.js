@@ -10,9 +10,9 @@ const PHASES = {
   refused: { tone: "warn", label: "No access to leases", title: "These credentials may not list the leases." },
   unavailable: { tone: "bad", label: "No majority", title: "The quorum is not available." },
   unreachable: { tone: "bad", label: "No node answers", title: "No node answers. The page keeps trying." },
-  offline: { tone: "bad", label: "Out of date", title: "The server of this page does not answer." },
+  offline: { tone: "bad", label: "Out of date", title: "No server answers at the address of this page." },
 };
-const OFFLINE = "The page reconnects by itself when the command that serves it is running again.";
+const OFFLINE = "If the command that serves it has ended, start it again, and open the new address that it prints.";
 
 /** Draws the state. A view that does not show the quorum gets a banner only about the page's own server. */
 export function drawStatus(store, { showsQuorum }) {

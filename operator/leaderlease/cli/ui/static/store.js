@@ -23,7 +23,7 @@ export class Store {
 
   constructor(onChange) {
     this.#poll = new Poll({
-      address: () => `/api/state?cursor=${encodeURIComponent(this.#cursor)}`,
+      address: () => `api/state?cursor=${encodeURIComponent(this.#cursor)}`,
       take: (state) => this.#take(state),
       periodMs: PERIOD_MS,
       onChange,
