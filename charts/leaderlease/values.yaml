@@ -384,7 +384,7 @@ networkPolicy:
   apiServerPorts: [443, 6443]
   # -- NetworkPolicy peers that can connect to the client port of the nodes. Default: all pods.
   clientsFrom: []
-  # -- NetworkPolicy peers that can scrape metrics. Default: all pods.
+  # -- NetworkPolicy peers that can scrape metrics. Default: all pods. If they are fewer, the metrics show the key of each scheduled job.
   metricsFrom: []
 
 metrics:

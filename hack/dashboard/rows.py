@@ -296,6 +296,25 @@ def parts_held() -> Panel:
     )
 
 
+def jobs() -> Panel:
+    """The counts need no keys, so every node has them."""
+
+    def count(result: str, words: str, colour: str) -> Query:
+        series = f'leaderlease_jobs{QUORUM_LEASE.removesuffix("}")}, result="{result}"}}'
+        return Query(f"max by (namespace, lease) ({series})", f"{LEASE_NAME} {words}", colour)
+
+    return graph(
+        "Scheduled jobs",
+        "The jobs of each set, by the result of their latest period. A job without a result is running, or was "
+        "interrupted. `leaderlease get` lists the jobs of a set.",
+        count("succeeded", "succeeded", GREEN),
+        count("none", "without a result", BLUE),
+        count("failed", "failed", RED),
+        unit="short",
+        empty="No scheduled jobs",
+    )
+
+
 def shards_by_pod() -> Panel:
     """It shows an uneven spread, and a drain that hangs."""
     name = LEASE_NAME + ": {{pod}}"
@@ -485,7 +504,7 @@ ROWS: Final = {
         [candidates(), renewals(), sidecars()],
     ],
     "Ballots": [[ballots(), ballot_time()]],
-    "Shards and locks by key": [[unowned_shards(), shards_by_pod()], [parts_held(), locks()]],
+    "Shards and locks by key": [[unowned_shards(), shards_by_pod()], [parts_held(), locks(), jobs()]],
     "Nodes": [[node_states(), links()], [disk_time(), round_trips(), clocks()], [refused_clients(), certificates()]],
     "Operator": [[operator_state(), operator_work()]],
 }

@@ -15,6 +15,7 @@ PEER = {**NODE, "peer": "node-1"}
 LEASE = {"namespace": "shop", "lease": "billing"}
 REFUSING = "The Lease endpoints of shop/billing refuse their programs, and none of them leads."
 SET_BLOCKED = "The nodes refuse all requests for keys or shards of shop/billing."
+JOB_FAILED = "A scheduled job of shop/billing has failed in the last 30 minutes."
 DRAIN_STUCK = "An owner does not release shards of shop/billing that should move."
 
 
@@ -109,6 +110,15 @@ def draining(count: str, remaining_s: str) -> Series:
     """Return the series of a sidecar with shards."""
     samples = {"shards_draining": count, "drain_remaining_seconds": remaining_s}
     return {named(name, LEASE, pod="a"): values for name, values in samples.items()}
+
+
+def failed_jobs(*counts: str, last_s: str = "0x150") -> Series:
+    """Return each node's count of the failed jobs of a set, and when the first node has last recorded a failure."""
+    labels = {**QUORUM, **LEASE}
+    return {
+        **nodes("jobs", *counts, labels={**labels, "result": "failed"}),
+        **nodes("jobs_last_failure_timestamp_seconds", last_s, labels=labels),
+    }
 
 
 def vacant(counts: str) -> Series:
@@ -344,6 +354,14 @@ CASES = [
     Case("DrainStuck", "7m", {**QUORUM, **LEASE}, DRAIN_STUCK,
          nodes("shards_surplus", "4x40", "4x40", "0x40", labels={**QUORUM, **LEASE}),
          {"only one of three sees it": nodes("shards_surplus", "4x40", "0x40", "0x40", labels={**QUORUM, **LEASE})}),
+    Case("JobFailed", "3m", {**QUORUM, **LEASE}, JOB_FAILED, failed_jobs("_x4 1x20", last_s="_x4 50x20"),
+         {"no job has failed": failed_jobs("0x20"), "Prometheus is newer than the failure": failed_jobs("1x20")}),
+    Case("JobFailed", "35m", {**QUORUM, **LEASE}, JOB_FAILED, failed_jobs("1x150", last_s="60x100 1500x4 stale 0x50"),
+         {"a retired job keeps its result": failed_jobs("1x150", last_s="60x150"),
+          "its node restarts": failed_jobs("1x100 stale _x8 0 1x50", last_s="60x100 stale _x8 0x50")}),
+    Case("JobFailed", "35m", {**QUORUM, **LEASE}, JOB_FAILED, failed_jobs("1x100 stale", "1x100 2x50"),
+         {"a node returns with an old record": failed_jobs("_x135 1x15", "0x150"),
+          "the job has succeeded since": failed_jobs("1x100 0x50", "1x100 0x50")}),
     Case("TwoLeaders", "3m", LEASE, "2 pods report that they lead shop/billing.",
          {named("is_leader", LEASE, pod="a"): "1x20", named("is_leader", LEASE, pod="b"): "0x3 1x20"},
          {"a handover between two scrapes": {named("is_leader", LEASE, pod="a"): "1x10 0x20",

@@ -13,8 +13,8 @@ WINDOW_S = 30
 """The interval of rates."""
 RARE = re.compile(r"leaderlease_clock_rate_.*|leaderlease_requests_refused_total|ALERTS")
 """Metrics that have data only after a minute, a forbidden request or an alert."""
-OF_SETS = re.compile(r"leaderlease_(parts|shards|locks?|operator_shards)(_.*)?")
-"""Metrics that have data only with shards or locks by key."""
+OF_SETS = re.compile(r"leaderlease_(parts|shards|locks?|jobs|operator_shards)(_.*)?")
+"""Metrics that have data only with shards, locks by key or scheduled jobs."""
 LABEL_VALUES = re.compile(r"label_values\((?P<selector>.+), (?P<label>\w+)\)")
 LEGEND_LABEL = re.compile(r"{{(\w+)}}")
 

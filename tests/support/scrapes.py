@@ -10,8 +10,8 @@ from leaderlease.node.metrics import registry_of
 from leaderlease.node.node import Node
 
 
-def scrape_node(node: Any, files: Reloader | None = None) -> str:
+def scrape_node(node: Any, files: Reloader | None = None, *, shows_keys: bool = True) -> str:
     """Scrape a node of the simulated cluster as the HTTP port would."""
     parts = SimpleNamespace(sessions=node.sessions, catchup=node.catchup, changes=node.changes, certificates=files)
     parts.storage, parts.is_disk_stalled = None, node.driver.is_disk_stalled
-    return generate_latest(registry_of(cast(Node, parts))).decode()
+    return generate_latest(registry_of(cast(Node, parts), shows_keys=shows_keys)).decode()

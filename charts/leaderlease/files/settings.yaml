@@ -6,7 +6,7 @@
 # Only listed flags pass. A list of forbidden ones would miss $(VAR), subcommands and new flags.
 node:
   options: [bootstrap-timeout, disk-timeout, log-format, log-level, replace-after]
-  switches: [auto-declare, no-auto-declare, tls-client-auth, no-tls-client-auth]
+  switches: [auto-declare, no-auto-declare, metrics-show-keys, no-metrics-show-keys, tls-client-auth, no-tls-client-auth]
   reserved:
     name: a node has the name of its pod; use fullnameOverride when you install
     peers: use node.replicas

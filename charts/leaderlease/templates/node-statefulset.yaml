@@ -162,6 +162,10 @@ spec:
             - {name: LEADERLEASE_LISTEN_CLIENT, value: {{ include "leaderlease.listen" (dict "host" .listenAddress "port" 7400) | quote }}}
             - {name: LEADERLEASE_LISTEN_PEER, value: {{ include "leaderlease.listen" (dict "host" .listenAddress "port" 7401) | quote }}}
             - {name: LEADERLEASE_LISTEN_HTTP, value: {{ include "leaderlease.listen" (dict "host" .listenAddress "port" 7402) | quote }}}
+            {{- if include "leaderlease.restrictsMetrics" $ }}
+            # Only networkPolicy.metricsFrom can read the keys of jobs. A variable, because older nodes refuse the flag.
+            - {name: LEADERLEASE_METRICS_SHOW_KEYS, value: "true"}
+            {{- end }}
             - {name: LEADERLEASE_AUTH, value: {{ $.Values.auth.mode }}}
             {{- if eq $.Values.auth.mode "tokens" }}
             - {name: LEADERLEASE_VIEWER_ACCOUNT, value: {{ printf "%s/%s" $.Release.Namespace (include "leaderlease.viewer" $) | quote }}}

@@ -62,6 +62,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         listen_client: The host:port for client connections. If the port is 0, a free port is chosen.
         listen_peer: The host:port for peer connections.
         listen_http: The host:port for HTTP. If empty, HTTP is disabled.
+        metrics_show_keys: Give each scheduled job its own series even where HTTP does not show leases.
         auto_declare: Allow clients to acquire undeclared leases.
         auto_sets: The sets of keys to declare when they are first used. Only ``LocalQuorum`` sets this.
         tls_cert: A PEM certificate file, which requires ``tls_key`` and ``tls_ca``. With TLS, members verify each other
@@ -96,6 +97,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     listen_client: str = f"127.0.0.1:{PORT_CLIENT}"
     listen_peer: str = f"127.0.0.1:{PORT_PEER}"
     listen_http: str = f"127.0.0.1:{PORT_HTTP}"
+    metrics_show_keys: bool = False
     auto_declare: bool = False
     auto_sets: AutoSets = AutoSets.NONE
     tls_cert: Path | None = None
@@ -125,6 +127,14 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     def has_own_known_clusters(self) -> bool:
         """Whether the administrator has chosen the file ``known_clusters``."""
         return self.known_clusters is not None and not self.is_known_clusters_default
+
+    @property
+    def http_shows_leases(self) -> bool:
+        """Whether the HTTP port, which authenticates nobody, may show keys and holders.
+
+        The caller's address proves nothing, because a service mesh or a forwarded port connects from loopback.
+        """
+        return (self.auth == "open" and not self.tls_client_auth) or listens_on_loopback(self.listen_http)
 
     @property
     def is_local(self) -> bool:

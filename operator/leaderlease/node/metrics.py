@@ -5,6 +5,7 @@
   leases were omitted.
 - A set has series for the sums over its parts, and neither a leader nor a term. A part has no series (P5).
 - The exception is the record of a scheduled job, for at most ``JOB_SERIES_MAX`` jobs. Further ones count as omitted.
+  A key can be a customer's name, so a job with a key has these series only with ``shows_keys``.
 """
 
 import platform
@@ -12,7 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import accumulate, chain, islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
@@ -20,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from leaderlease.base.background.log_queue import DROPPED_HELP, dropped_lines
 from leaderlease.base.net.tls_reload import Reloader
+from leaderlease.base.parsing.names import split_part
 from leaderlease.conventions.sets import seat_of, share_of
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.histogram import Durations
@@ -38,26 +40,31 @@ from leaderlease.wire.session.job_records import FAILED, SUCCEEDED, JobRecord
 LEASE_SERIES_MAX: Final = 500
 JOB_SERIES_MAX: Final = 2 * JOBS_MAX
 """One declaration that has used up its records leaves as many series for all others."""
+JOB_COUNTS_MAX: Final = 2 * LEASE_SERIES_MAX
+"""For how many sets and single leases the jobs are counted. With more, one of the two kinds reports dropped series."""
 JOB_RESULTS: Final = {FAILED: 1, SUCCEEDED: 2}
 """The values of ``job_result``, which is 0 for every other step."""
+JOB_RESULT_NAMES: Final = ("none", "failed", "succeeded")
+"""The label ``result`` for each value of ``job_result``."""
 PREFIX: Final = "leaderlease_"
 QUORUM_AVAILABLE_HELP: Final = "1 if this node can reach a majority."
 SEAT_SILENT_MS: Final = 11_000
 """Every live candidate renews its seat within this time. Nobody drains for the other seats (P19)."""
 
 
-def registry_of(node: Node) -> CollectorRegistry:
+def registry_of(node: Node, *, shows_keys: bool = False) -> CollectorRegistry:
     """Create a Prometheus registry that exposes the node's metrics."""
     registry = CollectorRegistry()
-    registry.register(NodeCollector(node))
+    registry.register(NodeCollector(node, shows_keys=shows_keys))
     return registry
 
 
 class NodeCollector(Collector):
     """Collects the Prometheus metrics of one node."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, *, shows_keys: bool) -> None:
         self._node = node
+        self._shows_keys = shows_keys
 
     def describe(self) -> list[Metric]:
         """Return no descriptions, because the set of metrics depends on the node's state."""
@@ -79,9 +86,10 @@ class NodeCollector(Collector):
             return
         yield from _counters(sessions)
         yield from _quorum(self._node, sessions)
-        jobs = sessions.jobs.known()
-        yield from _jobs(islice(jobs, JOB_SERIES_MAX))
-        yield from _leases(sessions, jobs_dropped=sum(1 for _ in jobs))
+        jobs = _survey_jobs(sessions.jobs.known(), shows_keys=self._shows_keys)
+        yield from _job_counts(jobs.counts, sessions.job_records.failed_s)
+        yield from _jobs(jobs.shown)
+        yield from _leases(sessions, jobs_dropped=jobs.dropped)
         stats = sessions.driver.stats
         storage = sessions.driver.storage
         stats.committed(storage.fsync_seconds())
@@ -197,6 +205,43 @@ def _certificates(files: Reloader) -> Iterator[Metric]:
     text = "1 if the current certificate files are invalid, so that older certificates stay in use."
     yield _gauge("certificate_refused", text, int(files.is_refused))
     yield _counter("certificate_reloads", "Reloads of renewed certificates.", files.reloads)
+
+
+class _JobSurvey(NamedTuple):
+    counts: Mapping[str, Counter[int]]
+    """The jobs of each set by their ``job_result``. A job without a key is counted under its own name."""
+    shown: list[tuple[str, JobRecord]]
+    """The jobs that get series of their own."""
+    dropped: int
+
+
+def _survey_jobs(records: Iterable[tuple[str, JobRecord]], *, shows_keys: bool) -> _JobSurvey:
+    counts: defaultdict[str, Counter[int]] = defaultdict(Counter)
+    shown: list[tuple[str, JobRecord]] = []
+    dropped = 0
+    for name, record in records:
+        parent, key = split_part(name)
+        counts[parent][JOB_RESULTS.get(record.step, 0)] += 1
+        if key and not shows_keys:
+            continue
+        if len(shown) < JOB_SERIES_MAX:
+            shown.append((name, record))
+        else:
+            dropped += 1
+    return _JobSurvey(counts, shown, dropped)
+
+
+def _job_counts(counts: Mapping[str, Counter[int]], failed_s: Mapping[str, int]) -> Iterator[Metric]:
+    shown = {name: _labels(LEASE + name) for name in islice(counts, JOB_COUNTS_MAX)}
+    by_result = [
+        (counts[name][value], labels | {"result": result})
+        for name, labels in shown.items()
+        for value, result in enumerate(JOB_RESULT_NAMES)
+    ]
+    yield _gauge("jobs", "Scheduled jobs of the set, by the result of their latest period.", by_result)
+    text = "When this node last recorded the failure of a job of the set, in Unix seconds; 0 if not since its start."
+    failures = [(failed_s.get(name, 0), labels) for name, labels in shown.items()]
+    yield _gauge("jobs_last_failure_timestamp_seconds", text, failures)
 
 
 def _jobs(records: Iterable[tuple[str, JobRecord]]) -> Iterator[Metric]:

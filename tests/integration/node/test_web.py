@@ -110,6 +110,10 @@ async def test_node_is_not_ready_until_client_port_is_open(tmp_path: Path, monke
         await node.stop()
 
 
+async def _remind(patient: str) -> None:
+    """A job that succeeds."""
+
+
 @pytest.mark.parametrize(
     ("listen", "access", "is_shown"),
     [
@@ -117,6 +121,7 @@ async def test_node_is_not_ready_until_client_port_is_open(tmp_path: Path, monke
         ("0.0.0.0:0", {"tls_client_auth": True}, False),
         ("[::]:0", {"tls_client_auth": True, "auth": "open"}, False),
         (":0", {}, False),
+        (":0", {"auth": "tokens", "metrics_show_keys": True}, False),
         (":0", {"auth": "open"}, True),
         ("127.0.0.1:0", {"auth": "tokens"}, True),
     ],
@@ -140,14 +145,20 @@ async def test_port_beyond_loopback_shows_keys_and_holders_only_if_access_is_ope
 
     try:
         await node.start()
-        async with leaderlease.connect(f"127.0.0.1:{node.listeners.client_port}", tls=files) as client:
+        endpoint = f"127.0.0.1:{node.listeners.client_port}"
+        async with leaderlease.connect(endpoint, tls=files) as client:
             await client.declare("clinic/patients", keys=True, duration=LONG_LEASE)
             await client.acquire("clinic/patients/ann", "doctor")
             leases = [await get("/v1/leases", prefix="clinic/patients/"), await get("/v1/leases/clinic/patients/ann")]
             single = await get("/v1/leases/clinic/nobody")
             others = [await get(path) for path in ("/", "/livez", "/readyz", "/metrics", "/v1/quorum", "/v1/members")]
+            job = leaderlease.once_per("1h", "clinic/patients/remind-{patient}", endpoints=endpoint, tls=files)
+            await job(_remind)("annsmith")
+            _, metrics = await get("/metrics")
     finally:
         await node.stop()
+    assert ("annsmith" in metrics) == (is_shown or config.metrics_show_keys)
+    assert 'leaderlease_jobs{lease="patients",namespace="clinic",result="succeeded"} 1.0' in metrics
     assert [(status, "doctor" in body) for status, body in leases] == [(200 if is_shown else 403, is_shown)] * 2
     assert single[0] == (404 if is_shown else 403)
     assert [(status, "doctor" in body or "patients/ann" in body) for status, body in others] == [(200, False)] * 6
@@ -270,8 +281,8 @@ def test_membership_change_rejects_dry_run_query_parameter(quorum: LocalQuorum, 
         connection.close()
 
 
-async def test_s10_concurrent_scrapes_are_rendered_in_separate_loop_iterations() -> None:
-    web = Web(cast(Node, SimpleNamespace(certificates=None, sessions=None)))
+async def test_s10_concurrent_scrapes_are_rendered_in_separate_loop_iterations(tmp_path: Path) -> None:
+    web = Web(cast(Node, SimpleNamespace(config=_alone(tmp_path, ":0"), certificates=None, sessions=None)))
     scrapes = [asyncio.ensure_future(web.handle(Request("GET", "/metrics", {}, {}, b""))) for _ in range(5)]
     finished = [0]
     while finished[-1] < len(scrapes):

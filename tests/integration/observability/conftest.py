@@ -1,6 +1,8 @@
 """A fixture that runs a quorum, sidecars and a Lease endpoint through a failover while Prometheus scrapes them."""
 
 import contextlib
+import subprocess
+import sys
 import time
 import urllib.request
 from collections.abc import Iterator
@@ -68,6 +70,8 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
             client.declare("test/jobs", keys=True)
             # Paused, so that the failover is the only change of a leader.
             client.declare("test/queues", shards=2, mode="Paused")
+        job = ("run", "--endpoints", quorum.endpoints[0], "--lease", "test/jobs/report", "--once-per", "1h", "true")
+        subprocess.run([sys.executable, "-m", "leaderlease", *job], check=True)
         health = ("--health", f"http://127.0.0.1:{quorum.nodes[0].http_port}/livez", "--health-timeout", "30")
         first = sidecars.start("billing-0", "billing", *health, "--duration", SHORT_LEASE)
         first.until_leader()

@@ -47,6 +47,7 @@ from support.scrapes import scrape_node
 NAMESPACE, LEASE = NAME.split("/")
 HOUR_MS = 3_600_000
 MINUTES = 20
+JOB_FAILED = "JobFailed"
 RULES = CHART_FILES / "rules.yaml"
 QUERIED = metrics_of(RULES.read_text())
 SAMPLE = re.compile(r"^(leaderlease_\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
@@ -225,7 +226,7 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     # No lease is wanted between two runs. The manual has the user's own rule for a missed job.
     causes.JOB_SUCCEEDED: ((partial(job_at, SUCCEEDED), QUIET),),
     causes.JOB_NOT_STARTED: ((partial(job_at, SUCCEEDED), QUIET),),  # only another job of its set has run
-    causes.JOB_FAILED: ((partial(job_at, FAILED), QUIET),),
+    causes.JOB_FAILED: ((partial(job_at, FAILED), JOB_FAILED),),
     causes.JOB_UNFINISHED: ((partial(job_at, 1), QUIET),),
     # To the metrics, it is a period like any other.
     causes.JOB_IN_FUTURE: (),
@@ -301,7 +302,7 @@ def _series(scrapes: Scrapes) -> Iterator[dict[str, str]]:
 
 def _case(name: str, scene: Scene, alert: str) -> dict[str, Any]:
     # A quiet scene may fire nothing at all. The others may add warnings, such as SidecarStale.
-    only = f',alertname=~"LeaderLease({BLOCKED}|{NO_LEADER}|{REFUSING}|{LOST})"' if alert else ""
+    only = f',alertname=~"LeaderLease({BLOCKED}|{NO_LEADER}|{REFUSING}|{LOST}|{JOB_FAILED})"' if alert else ""
     query = {
         "expr": f'group by (alertname) (ALERTS{{alertstate="firing",alertname!="LeaderLeaseSidecarStale"{only}}})',
         "eval_time": f"{MINUTES}m",

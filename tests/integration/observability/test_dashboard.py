@@ -5,7 +5,7 @@ import pytest
 from support import dashboard
 from support.dashboard import FIRING, LEADERS, TOLERANCE
 
-PANELS_MAX = 25
+PANELS_MAX = 26
 DAY_S = 86400
 CERTIFICATES = "Time until certificates expire"
 TITLES = [panel["title"] for panel in dashboard.panels()]

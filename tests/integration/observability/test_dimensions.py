@@ -158,7 +158,7 @@ def _alternating(name: str, case: Case, period: int) -> list[float | None]:
 
 WITHOUT_STATE = (
     *("MemberLost", "DiskStalled", "LeaderlessTooLong", "HighNumberOfLeaderChanges", "ReconcileStale", "FaultRepeats"),
-    "WaitingForEra",
+    *("JobFailed", "WaitingForEra"),
 )
 """These alerts count events over a window, so no state of theirs can alternate. An era begins only once."""
 PLANNED = ("DrainStuck", "QuorumDegraded", "SharedHost")

@@ -75,6 +75,38 @@ def test_jobs_beyond_the_limit_are_counted_as_dropped(monkeypatch: pytest.Monkey
     assert "\nleaderlease_lease_series_dropped 3.0\n" in scrape_node(cluster[2])
 
 
+def _counts(cluster: Cluster, node: int, lease: str = "lock") -> dict[str, float]:
+    """Return the jobs by result, and under an empty name the time of the last failure."""
+    pattern = rf'\nleaderlease_jobs\w*{{lease="{lease}",namespace="shop"(?:,result="(\w+)")?}} (\S+)'
+    return {name: float(value) for name, value in re.findall(pattern, scrape_node(cluster[node], shows_keys=False))}
+
+
+def test_without_keys_jobs_are_counted_by_set_and_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("leaderlease.node.metrics.JOB_SERIES_MAX", 2)
+    cluster = Cluster()
+    declare(cluster, KEYS)
+    for key, step in {"ann-a": 1, "ann-b": FAILED, "ann-c": FAILED, "ann-d": SUCCEEDED}.items():
+        _record(cluster, f"{NAME}/{key}", step=step)
+    _record(cluster, "shop/single", step=FAILED)
+    assert _counts(cluster, 2) == {"none": 1, "failed": 2, "succeeded": 1, "": 0}
+    assert _counts(cluster, 2, "single")["failed"] == 1
+    scrape = scrape_node(cluster[2], shows_keys=False)
+    assert "ann-" not in scrape
+    assert '\nleaderlease_job_result{lease="single",namespace="shop"} 1.0\n' in scrape
+    assert "\nleaderlease_lease_series_dropped 0.0\n" in scrape
+
+
+def test_only_a_new_failure_changes_the_time_of_the_last_one() -> None:
+    cluster = Cluster()
+    declare(cluster, KEYS)
+    failed_s = 0
+    for start_s, step, is_new in ((60, 1, False), (60, FAILED, True), (60, FAILED, False), (120, FAILED, True)):
+        cluster.run(5_000)
+        _record(cluster, f"{NAME}/report", start_s=start_s, step=step)
+        failed_s = cluster.now_ms // 1_000 if is_new else failed_s
+        assert _counts(cluster, 1)[""] == failed_s
+
+
 def _node(*successes_h: int, until_h: int = 100) -> str:
     """Return the samples of a node that learns of a success at each of these hours, until it stops exporting them."""
     latest = (max((at for at in successes_h if at * STEPS <= step), default=0) for step in range(until_h * STEPS))

@@ -1,11 +1,13 @@
 """Compatibility with the oldest supported Kubernetes version, listen addresses and NetworkPolicies."""
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
 
-from support.helm import CHART, NAMESPACE, VALUES, Helm, pick
+from leaderlease.cli.types import variable_of
+from support.helm import CHART, NAMESPACE, VALUES, Helm, pick, read
 from support.kubernetes_fields import load, problems
 
 OLDEST = load(Path(__file__).with_name("kubernetes-1.29.json"))
@@ -59,3 +61,46 @@ def test_default_network_policy_allows_any_source_except_on_peer_port(helm: Helm
             assert all(("from" in rule) is is_narrow for rule in rules)
         [peer] = [rule for rule in policy["ingress"] if rule["ports"] == [{"port": 7401}]]
         assert peer["from"], "only nodes may reach the peer port"
+
+
+MONITORING = {"namespaceSelector": {"matchLabels": {"name": "monitoring"}}}
+
+
+def _shows_keys(objects: list[dict[str, Any]]) -> bool:
+    container = pick(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
+    assert container["args"] == ["node"], "a node of the release before refuses a new flag"
+    return {"name": variable_of("--metrics-show-keys"), "value": "true"} in container["env"]
+
+
+def test_metrics_show_keys_with_the_production_values_but_not_by_default(helm: Helm) -> None:
+    assert [_shows_keys(helm.objects(title)) for title in ("defaults", "production")] == [False, True]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("policy", "rule", "is_shown"),
+    [
+        ({"enabled": False}, None, False),
+        ({"metricsFrom": [MONITORING, {"namespaceSelector": {}}]}, None, False),
+        ({"metricsFrom": [{"namespaceSelector": {"matchLabels": {}}, "podSelector": {}}]}, None, False),
+        ({"metricsFrom": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}, None, False),
+        ({"metricsFrom": [{"ipBlock": {"cidr": "192.0.2.0/24"}}, {"podSelector": {}}]}, None, True),
+        ({"metricsFrom": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "a"}}}]}, None, True),
+        ({}, {}, False),
+        ({}, {"ports": [{"port": 7402}]}, False),
+        ({}, {"ports": [{"port": "http"}]}, False),
+        ({}, {"ports": [{"protocol": "TCP"}]}, False),
+        ({}, {"ports": [{"port": 7000, "endPort": 8000}], "from": [{"namespaceSelector": {}}]}, False),
+        ({}, {"ports": [{"port": 9100}, {"port": "exporter"}, {"protocol": "UDP"}]}, True),
+        ({}, {"ports": [{"port": 7402}], "from": [MONITORING]}, True),
+    ],
+    ids=str,
+)
+def test_metrics_show_keys_only_if_no_rule_admits_everybody(
+    helm: Helm, policy: dict[str, Any], rule: dict[str, Any] | None, is_shown: bool
+) -> None:
+    values = {
+        "networkPolicy": {"metricsFrom": [MONITORING], **policy},
+        "node": {"extraIngress": [] if rule is None else [rule]},
+    }
+    assert _shows_keys(read(helm.text(values))) is is_shown

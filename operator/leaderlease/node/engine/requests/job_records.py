@@ -72,6 +72,13 @@ class JobRecords:
     refusals: Refusals
     clocks: WallClocks
 
+    def __post_init__(self) -> None:
+        self.failed_s: dict[str, int] = {}
+        """When this node last recorded a failure, in Unix seconds, by set or single lease with a record.
+
+        The records do not show which failures are new: a job can fail, start and fail again between two scrapes.
+        """
+
     def on_request(self, session: Session, message: PeriodRequest) -> None:
         """Answer with the record, after raising it if the request says so.
 
@@ -131,7 +138,7 @@ class JobRecords:
             elif not is_final(driver, reading):
                 try_again(has_written=has_written)
             elif wanted == record:
-                session.push(Recorded(message.request, record))
+                answer(record, has_written=has_written)
             elif reading.value is None and not has_written and (refusal := self._no_room(name)):
                 self._refuse(session, name, Failed.refused(message.request, refusal))
             elif not self._sends_away(session, message.request, has_written=has_written):  # A clock can jump.
@@ -140,10 +147,15 @@ class JobRecords:
                     if code:
                         try_again(has_written=True)
                     else:
-                        session.push(Recorded(message.request, wanted))
+                        answer(wanted, has_written=True)
 
                 generation = 0 if reading.value is None else reading.value.term
                 self.declarations.write(PERIOD + name, _encode(wanted), on_written, generation)
+
+        def answer(record: JobRecord, *, has_written: bool) -> None:
+            if has_written and message.step == FAILED:
+                self.failed_s[split_part(name)[0]] = self._now_s()
+            session.push(Recorded(message.request, record))
 
         def try_again(*, has_written: bool) -> None:
             """Begin again after another write, or one that a failed node has left half done."""
