@@ -1,6 +1,7 @@
 """What keeps a standby and a silent active replica from routing traffic to an earlier leader."""
 
 import asyncio
+import logging
 import time
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
@@ -10,13 +11,15 @@ from kubernetes.aio.client import Configuration
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, Label
-from leaderlease.controller.apply import is_routing
+from leaderlease.controller.apply import NotLeading, is_routing
 from leaderlease.controller.connections.leadership import SILENT_S
+from leaderlease.controller.connections.quorum_view import EMPTY
 from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.queue import QueueKey
 from leaderlease.controller.kube.resource import ENDPOINT_SLICE, LEADER_LEASE
 from leaderlease.controller.leases.observe import Observer
 from leaderlease.controller.leases.observed import Observed
+from leaderlease.controller.leases.plan import moves_traffic
 from leaderlease.controller.wiring import Replica
 from leaderlease.controller.workers import work
 from leaderlease.errors import QuorumUnavailable
@@ -29,6 +32,7 @@ KEY = QueueKey.lease("shop", "billing")
 REPORTED = done(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(), pod("billing-1"))))
 MOVED = replace(REPORTED, history=held("billing-1", 2), holder_pod=REPORTED.pods[1])
 ROUTED = [ENDPOINT_SLICE, "standby", "leader"]
+UNDECIDED = "only a minority has accepted billing-1"
 
 
 @pytest.fixture
@@ -63,6 +67,7 @@ class Staged:
     """Answers a replica's reads of the quorum, and records its writes, in virtual time."""
 
     def __init__(self, replica: Replica, monkeypatch: pytest.MonkeyPatch, current: str | None) -> None:
+        self.seen = MOVED
         self.written: list[Action] = []
         self.reads: list[str] = []
         self.renewed_s = 0.0
@@ -80,17 +85,21 @@ class Staged:
             return LeaseInfo(name, "held", holder("operator-1"), 7, 8_000, left_ms, 0)
         if self._current is None:
             raise QuorumUnavailable("no majority")
+        if self._current == UNDECIDED:
+            return LeaseInfo(name, "in transition", MOVED.history.holder, 2, 3_000, 3_000, 0)
         return LeaseInfo(name, "held", holder(self._current), 2, 3_000, 3_000, 0)
 
     async def _observe(self, *_: object, **__: object) -> Observed:
-        return done(MOVED) if len(self.written) == len(ROUTED) else MOVED
+        return done(self.seen) if self.written else self.seen
 
     async def _write(self, action: Action) -> None:
         if is_routing(action):
             self.written.append(action)
 
 
-ANSWERS = pytest.mark.parametrize(("current", "written"), [("billing-1", ROUTED), ("billing-2", []), (None, [])])
+ANSWERS = pytest.mark.parametrize(
+    ("current", "written"), [("billing-1", ROUTED), ("billing-2", []), (UNDECIDED, []), (None, [])]
+)
 
 
 @ANSWERS
@@ -106,28 +115,65 @@ async def test_standby_routes_after_the_silence_and_only_to_a_holder_that_a_majo
     assert kinds(staged.written) == written
 
 
-@ANSWERS
-@pytest.mark.parametrize("has_returned", [False, True])
-async def test_active_replica_asks_a_majority_during_and_after_its_silence(
-    replica: Replica, monkeypatch: pytest.MonkeyPatch, current: str | None, written: list[object], has_returned: bool
-) -> None:
-    staged = Staged(replica, monkeypatch, current)
-    replica.leadership._lease = SimpleNamespace(remaining=lambda: 1.0)
-    replica.leadership._note_renewal()
-    await asyncio.sleep(SILENT_S + 0.01)
-    if has_returned:
-        replica.leadership._note_renewal()
-    replica.queue.add(KEY)
-    await asyncio.sleep(1)
-    assert kinds(staged.written) == written
-
-
-async def test_active_replica_that_renews_routes_without_a_read(
+async def test_standby_stops_writing_when_its_reading_of_the_silence_is_old(
     replica: Replica, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    staged = Staged(replica, monkeypatch, None)
+    """A pass can wait for the API server for longer than the active replica needs to return."""
+    staged = Staged(replica, monkeypatch, "billing-1")
+    staged.renewed_s = time.monotonic() - SILENT_S
+    label = Label(MOVED.pods[1], "leader")
+    assert await replica.leadership.until_silent_s() == 0
+    assert replica.writer.applier.permits(label)
+    await asyncio.sleep(SILENT_S + 0.01)
+    with pytest.raises(NotLeading):
+        replica.writer.applier.permits(label)
+
+
+async def run_as_active(replica: Replica) -> None:
     replica.leadership._lease = SimpleNamespace(remaining=lambda: 1.0)
-    replica.leadership._note_renewal()
     replica.queue.add(KEY)
-    await asyncio.sleep(1)
-    assert (kinds(staged.written), staged.reads) == (ROUTED, [])
+    await asyncio.sleep(5)
+
+
+@ANSWERS
+async def test_active_replica_routes_only_to_a_holder_that_a_majority_confirms(
+    replica: Replica,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    current: str | None,
+    written: list[object],
+) -> None:
+    caplog.set_level(logging.INFO, "leaderlease.operator.quorum")
+    staged = Staged(replica, monkeypatch, current)
+    await run_as_active(replica)
+    assert kinds(staged.written) == written
+    assert len(staged.reads) == 1 if written else len(staged.reads) > 1
+    assert [one.name for one in caplog.records].count("leaderlease.operator.quorum") == (0 if written else 1)
+
+
+@pytest.mark.parametrize("current", ["billing-1", None])
+async def test_active_replica_that_missed_the_first_holder_does_not_take_its_traffic(
+    replica: Replica, monkeypatch: pytest.MonkeyPatch, current: str | None
+) -> None:
+    staged = Staged(replica, monkeypatch, current)
+    staged.seen = replace(done(MOVED), history=EMPTY, holder_pod=None)
+    await run_as_active(replica)
+    assert staged.written == []
+
+
+async def test_pass_that_moves_no_traffic_reads_nothing(replica: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
+    staged = Staged(replica, monkeypatch, None)
+    staged.seen = replace(REPORTED, pods=(*REPORTED.pods, pod("billing-2")))
+    await run_as_active(replica)
+    assert (kinds(staged.written), staged.reads) == (["standby"], [])
+
+
+def test_slice_moves_traffic_only_if_its_endpoints_change() -> None:
+    def moving(seen: Observed) -> list[object]:
+        assert ENDPOINT_SLICE in [getattr(one, "kind", None) for one in plan(seen)]
+        return kinds([one for one in plan(seen) if moves_traffic(one, seen)])
+
+    assert moving(MOVED) == ROUTED
+    assert moving(replace(REPORTED, endpoints=None)) == [ENDPOINT_SLICE]
+    assert moving(replace(REPORTED, endpoints={**REPORTED.endpoints, "ports": []})) == []
+    assert moving(replace(REPORTED, endpoints=None, history=EMPTY, holder_pod=None, pods=())) == []
