@@ -20,6 +20,11 @@ rules:
     resources: [clusterroles]
     resourceNames: [{{ $name }}]
     verbs: [get]
+  # Its UID identifies the cluster, so that the operators of two clusters can tell their declarations apart.
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: [kube-system]
+    verbs: [get]
   # A new installation with blank disks begins only if the hosts of the earlier nodes are Ready.
   - apiGroups: [""]
     resources: [nodes]

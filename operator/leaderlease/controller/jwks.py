@@ -2,6 +2,7 @@
 
 - The keys are resent whenever the keys, the issuer or the audience change.
 - The keys are resent immediately after each quorum outage, because a recreated or recovered quorum has no keys.
+- The nodes refuse to replace the keys of another cluster (``connections/marks.py``).
 - Failures are retried with exponential backoff. A persistent failure is reported as a LeaderQuorum condition.
 """
 
@@ -15,13 +16,17 @@ from typing import Final
 import msgspec
 
 from leaderlease.base.backoff import grown
+from leaderlease.client.queries import offer_keys
 from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.connections.marks import take_over_command
 from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.apiserver import Api, ApiError
+from leaderlease.controller.kube.cluster import Cluster
 from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType, Reason
 from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.controller.kube.settings import Settings
-from leaderlease.errors import LeaderLeaseError
+from leaderlease.errors import CauseCode, LeaderLeaseError, LeaseRefused
+from leaderlease.wire.session import KeysRequest
 
 KEYS_EVERY_S: Final = 10.0
 """How often the API server's issuer and public keys are read."""
@@ -33,8 +38,8 @@ EFFECT: Final = "so the nodes may refuse the tokens of pods"
 
 logger = logging.getLogger("leaderlease.operator.keys")
 
-Handed = dict[str, tuple[str, str, bytes]]
-"""Maps each quorum name to the issuer, audience and keys last sent to that quorum."""
+Handed = dict[str, KeysRequest]
+"""The request that each quorum has last accepted, by its name."""
 
 
 class _Discovery(msgspec.Struct):
@@ -60,7 +65,7 @@ async def hand_over_keys(
     """
     try:
         issuer = msgspec.json.decode(await api.raw("/.well-known/openid-configuration"), type=_Discovery).issuer
-        wanted = (issuer, audience, await api.raw("/openid/v1/jwks"))
+        jwks = await api.raw("/openid/v1/jwks")
     except (ApiError, msgspec.DecodeError) as error:
         if isinstance(error, ApiError) and not error.status:
             raise
@@ -71,19 +76,29 @@ async def hand_over_keys(
         }
     failed = {}
     for watcher in watchers:
+        # The mark changes when the node has been upgraded, so the keys are then sent again.
+        replaces = tuple(sorted(watcher.claim().inherited))
+        wanted = KeysRequest(0, issuer, audience, jwks, source_cluster=watcher.marks.own, replaces=replaces)
         if watcher.client is None or handed.get(watcher.name) == wanted:
             continue
         # The write may take effect even if it reports a failure.
         handed.pop(watcher.name, None)
         try:
-            await watcher.client.set_keys(*wanted)
+            await offer_keys(watcher.client, wanted)
         except LeaderLeaseError as error:
-            message = f"the quorum did not accept the token signing keys, {EFFECT}: {error}"
-            failed[watcher.name] = Condition(ConditionType.TOKEN_KEYS_STALE, TRUE, Reason.NOT_ACCEPTED, message)
+            failed[watcher.name] = _refused_condition(watcher.name, error)
         else:
             handed[watcher.name] = wanted
             logger.info("quorum %s: received the token signing keys of %s", watcher.name, issuer)
     return failed
+
+
+def _refused_condition(quorum: str, error: LeaderLeaseError) -> Condition:
+    message = f"the quorum did not accept the token signing keys, {EFFECT}: {error}"
+    if not (isinstance(error, LeaseRefused) and error.cause == CauseCode.OTHER_CLUSTER):
+        return Condition(ConditionType.TOKEN_KEYS_STALE, TRUE, Reason.NOT_ACCEPTED, message)
+    message += f"; if no other cluster needs them, run: {take_over_command(quorum, error.field)}"
+    return Condition(ConditionType.TOKEN_KEYS_STALE, TRUE, Reason.OTHER_CLUSTER, message)
 
 
 @dataclass(eq=False, repr=False)
@@ -95,10 +110,12 @@ class JwksPublisher:
     queue: Queue[QueueKey]
     watchers: Watchers
     leadership: Leadership
+    cluster: Cluster
 
     def __post_init__(self) -> None:
         self._handed: Handed = {}
         self._failures: dict[str, int] = {}
+        self._logged: dict[str, Condition] = {}
         self._problems: dict[str, Condition] = {}
 
     def problem(self, quorum: str) -> Condition | None:
@@ -107,6 +124,7 @@ class JwksPublisher:
 
     async def run(self) -> None:
         """Poll the API server's token verification keys and send changes to the quorums, until cancelled."""
+        await self.cluster.tried.wait()
         served: set[tuple[QuorumWatcher, int]] = set()
         due_s = -math.inf
         retry_s = 0.0
@@ -143,12 +161,15 @@ class JwksPublisher:
             logger.warning("could not read the API server's token signing keys: %s", error)
             return False
         self._failures = {name: self._failures.get(name, 0) + 1 for name in failed}
+        logged, self._logged = self._logged, failed
         before, self._problems = self._problems, {}
         for name, found in failed.items():
-            logger.warning("quorum %s: %s", name, found.message)
+            if logged.get(name) != found:
+                logger.warning("quorum %s: %s", name, found.message)
             if self._failures[name] >= FAILURES_MAX:
                 # Keep the first message: an error that varies must not cause a write at each attempt.
-                self._problems[name] = before[name] if name in before and before[name].reason == found.reason else found
+                is_kept = name in before and before[name].reason == found.reason != Reason.OTHER_CLUSTER
+                self._problems[name] = before[name] if is_kept else found
         for name in {*before, *self._problems}:
             if before.get(name) != self._problems.get(name):
                 self.queue.add(QueueKey.quorum(name))

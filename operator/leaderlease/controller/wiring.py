@@ -8,15 +8,17 @@ from kubernetes.aio import client
 from leaderlease.base.net.tls_reload import ClientTls
 from leaderlease.controller.apply import Applier
 from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.connections.marks import Claim
 from leaderlease.controller.connections.pool import Connections
 from leaderlease.controller.connections.reporter import Reporter
+from leaderlease.controller.connections.sharing import Sharing
 from leaderlease.controller.injection.evictions import Evictions
 from leaderlease.controller.jwks import JwksPublisher
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.lists import Lists
 from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
-from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD, SOURCE, Json, Kind
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD, Json, Kind
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.watches import Watches
 from leaderlease.controller.metrics import Metrics
@@ -50,6 +52,8 @@ class Replica:
         self.last_event_at: dict[str, float] = {}
         self._seen_quorums: dict[str, tuple[tuple[bool, ...], int]] = {}
         """The state of each quorum when its LeaderLeases were last queued."""
+        self._seen_claims: dict[str, Claim] = {}
+        """The same for the operator's claim at each quorum."""
 
         # Reading Kubernetes and the quorums.
         self.metrics = metrics = Metrics()
@@ -59,8 +63,9 @@ class Replica:
         self.lists = Lists(settings, api, cache, queue, listener=self)
         self.watches = Watches(settings, self.lists, queue, metrics)
         self.tls = ClientTls(*settings.tls) if settings.tls is not None else None
-        self.connections = Connections(settings, cache, queue, self.tls, listener=self)
+        self.connections = Connections(settings, cache, queue, self.lists.cluster, self.tls, listener=self)
         self.watchers = watchers = self.connections.watchers
+        self.sharing = Sharing(settings, cache, self.lists, watchers)
         self.old_nodes = OldNodes(settings.lease_quorum, cache, watchers)
 
         # Writing.
@@ -73,7 +78,7 @@ class Replica:
         ca = settings.tls[2] if settings.tls is not None else None
         self.ca_bundle = CaBundle(ca, settings.namespace, cache, queue, nodes_due) if ca is not None else None
         self.expiry = Expiry(settings.lease_quorum, cache, queue, self.tls, webhook.files if webhook else None)
-        self.jwks = JwksPublisher(settings, api, queue, watchers, leadership)
+        self.jwks = JwksPublisher(settings, api, queue, watchers, leadership, self.lists.cluster)
         self.evictions = Evictions(settings, api, cache, queue, leadership, writer)
         self.seals = Seals(settings, api, cache, queue, watchers, leadership, self.lists, writer)
         self.installation = Installation(
@@ -86,7 +91,7 @@ class Replica:
         self.pods = PodReconciler(settings, api, cache, watchers, self.ca_bundle)
         own_checks = (self.expiry, self.lists, self.watches)
         self.quorums = QuorumReconciler(
-            settings, api, cache, watchers, leadership, writer, self.installation, self.jwks, own_checks
+            settings, api, cache, watchers, leadership, writer, self.installation, self.jwks, self.sharing, own_checks
         )
 
     # --- news from Kubernetes --------------------------------------------------------------------------------
@@ -109,6 +114,11 @@ class Replica:
         self.leadership.change_signal.announce()
         self.installation.due.set()
         self.queue.add(QueueKey.quorum(name))
+        if (watcher := self.watchers.get(name)) is not None:
+            before = self._seen_claims.get(name)
+            self._seen_claims[name] = watcher.claim()
+            if before != watcher.claim() and watcher.declared is not None:
+                self.on_listed("")
 
     def on_unready_changed(self) -> None:
         """Send the unready pods to every quorum."""
@@ -124,6 +134,8 @@ class Replica:
         """Reconcile all LeaderQuorums, and look for declarations that another writer has changed."""
         self._add_quorums()
         self.connections.refresh_declarations()
+        for name in self.watchers:
+            self.sharing.check(name)
 
     def on_listed(self, namespace: str) -> None:
         """Queue all objects of a namespace, or of all namespaces if it is empty."""
@@ -137,9 +149,9 @@ class Replica:
         if not namespace:
             self._add_quorums()
         for watcher in self.watchers.values():
-            for lease, spec in (watcher.declared or {}).items():
+            for lease in filter(watcher.marks.is_ours, watcher.marks.by_lease):
                 space, _, name = lease.partition("/")
-                if spec.source == SOURCE and namespace in ("", space):
+                if namespace in ("", space):
                     self.queue.add(QueueKey.lease(space, name))
 
     def _add_quorums(self) -> None:
@@ -165,6 +177,7 @@ class Replica:
         if watcher is None:
             return
         self.queue.add(QueueKey.quorum(quorum))
+        self.sharing.check(quorum)  # A standby logs this too, because it may wait for another cluster's replica.
         if quorum == self.settings.lease_quorum:
             self.installation.due.set()
         seen = (watcher.settled_view.state, watcher.reads)

@@ -95,6 +95,8 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
             ``Client.declare`` keeps it, unless no endpoint can use the new settings.
         keys: Whether this is a set of locks, with a lease ``namespace/name/KEY`` for any key.
         shards: The number of shards if this is a set of shards, or else 0.
+        source_cluster: The Kubernetes cluster whose operator declared the lease, as the UID of its namespace
+            ``kube-system``, or empty. The operators of other clusters leave the declaration alone.
     """
 
     duration_ms: int | None
@@ -111,6 +113,7 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
     replaces: str = ""
     keys: bool = False
     shards: int = 0
+    source_cluster: str = ""
 
     @property
     def is_set(self) -> bool:

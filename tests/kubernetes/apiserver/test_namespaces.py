@@ -17,7 +17,7 @@ from support.waiting import PATIENCE_S, until
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 INSTALL = Path(__file__).parents[3] / "manifests" / "install.yaml"
-CLUSTER_WIDE = {"leaderquorums", "leaderquorums/status", "clusterroles", "events"}
+CLUSTER_WIDE = {"leaderquorums", "leaderquorums/status", "clusterroles", "events", "namespaces"}
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -107,10 +107,14 @@ def test_terms_keep_increasing_when_a_leaderlease_is_deleted_and_recreated(
 def test_operator_does_not_withdraw_manually_declared_leases(
     world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
-    """Two leases are declared without a LeaderLease. Only the one whose source is "kubernetes" may be withdrawn."""
+    """Two leases are declared without a LeaderLease. Only the one that this cluster has declared may be withdrawn."""
     mine, gone = f"{world.namespace}/mine", f"{world.namespace}/gone"
     client.declare(mine, duration="1s")
-    client.declare(gone, duration="1s", source="kubernetes")
+    world.apply("gone")
+    first = start(api, replicas, tmp_path)
+    until("declared", lambda: declared(world, "gone"))
+    first.stop()
+    world.delete("gone")
     operator = start(api, replicas, tmp_path)
     until("it writes", lambda: operator.is_active)
     until("withdrawn", lambda: gone not in client.declared(world.namespace))

@@ -352,8 +352,10 @@ def test_namespaced_permissions_are_granted_only_in_watched_namespaces(helm: Hel
     rules = pick(objects, "ClusterRole", "-operator")["rules"]
     groups = {group for rule in rules for group in rule.get("apiGroups", ())}
     assert groups == {"", "leaderlease.dev", "rbac.authorization.k8s.io", "events.k8s.io"}
-    assert [(rule["resources"], rule["verbs"]) for rule in rules if rule.get("apiGroups") == [""]] == [
-        (["nodes"], ["get"])
+    core = [rule for rule in rules if rule.get("apiGroups") == [""]]
+    assert [(rule["resources"], rule.get("resourceNames"), rule["verbs"]) for rule in core] == [
+        (["namespaces"], ["kube-system"], ["get"]),
+        (["nodes"], None, ["get"]),
     ]
     assert not any("leaderleases" in rule.get("resources", ()) for rule in rules)
 

@@ -44,6 +44,7 @@ class ApiServer:
         self._signer = ed25519.Ed25519PrivateKey.generate()
         key = jwt.algorithms.OKPAlgorithm.to_jwk(self._signer.public_key(), as_dict=True) | {"kid": "only"}
         self._documents = {"/.well-known/openid-configuration": {"issuer": ISSUER}, "/openid/v1/jwks": {"keys": [key]}}
+        self._documents["/api/v1/namespaces/kube-system"] = {"metadata": {"uid": "uid-kube-system"}}
 
     def token(self, namespace: str, pod: str) -> str:
         """Return the token of a pod, for a day."""

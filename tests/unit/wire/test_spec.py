@@ -89,8 +89,8 @@ def test_operator_copies_each_crd_field_into_lease_declaration(field: Field) -> 
 @pytest.mark.parametrize("client", [leaderlease.Client, blocking.Client], ids=["async", "blocking"])
 def test_declare_method_has_parameter_for_each_field_of_lease_spec(client: type) -> None:
     arguments = inspect.signature(client.declare).parameters.keys() - {"self", "name", "after"}
-    # Only the operator opens a declaration (L21).
-    assert arguments == {name.removesuffix("_ms") for name in Spec.__struct_fields__} - {"replaces"}
+    # Only the operator opens a declaration (L21), and marks it.
+    assert arguments == {name.removesuffix("_ms") for name in Spec.__struct_fields__} - {"replaces", "source_cluster"}
 
 
 @pytest.mark.parametrize("field", TIMES)

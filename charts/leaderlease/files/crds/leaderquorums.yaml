@@ -74,7 +74,7 @@ spec:
                   type: array
                   minItems: 1
                   maxItems: 32
-                  description: Client addresses of the nodes, as host:port. Never name nodes that another cluster's operator uses, because the operators withdraw each other's leases (see `leaderlease help hosts`).
+                  description: Client addresses of the nodes, as host:port.
                   x-kubernetes-list-type: set
                   items:
                     type: string

@@ -8,10 +8,12 @@ from typing import Any
 import msgspec
 
 from leaderlease.base.net.tls_reload import ClientTls
+from leaderlease.controller.connections.marks import Claim, claim_of
 from leaderlease.controller.connections.watcher import QuorumListener, QuorumWatcher
 from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.cluster import Cluster
 from leaderlease.controller.kube.queue import Queue, QueueKey
-from leaderlease.controller.kube.resource import LEADER_QUORUM, SOURCE
+from leaderlease.controller.kube.resource import LEADER_QUORUM
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.specs import is_of_another, quorum_spec
 from leaderlease.errors import ConfigError, LeaderLeaseError
@@ -26,6 +28,7 @@ class Connections:
     settings: Settings
     cache: Cache
     queue: Queue[QueueKey]
+    cluster: Cluster
     tls: ClientTls | None
     listener: QuorumListener
 
@@ -40,7 +43,11 @@ class Connections:
         if self.tls is not None:
             options["tls"] = self.tls.context
         nodes = self.settings.nodes if name == self.settings.lease_quorum else ""
-        self.watchers[name] = QuorumWatcher(name, endpoints, options, self.listener, stateful_set=nodes)
+
+        def claim() -> Claim:
+            return claim_of(self.cluster.uid, self.cache.get(LEADER_QUORUM, "", name), runs_nodes=bool(nodes))
+
+        self.watchers[name] = QuorumWatcher(name, endpoints, options, self.listener, stateful_set=nodes, claim=claim)
         self.watchers[name].start()
 
     def follow(self, name: str) -> None:
@@ -74,7 +81,7 @@ class Connections:
 
     async def _refresh_declared(self, watcher: QuorumWatcher) -> None:
         """Reload a quorum's declarations, and queue the leases whose declarations have changed or are orphaned."""
-        before = dict(watcher.declared or {})
+        before, marks = dict(watcher.declared or {}), dict(watcher.marks.by_lease)
         try:
             await watcher.refresh_declared()
         except LeaderLeaseError as error:
@@ -82,8 +89,14 @@ class Connections:
         finally:
             del self.refreshing[watcher]
         after = watcher.declared or {}
-        for lease, spec in (before | after).items():
+        for lease in before | after:
             namespace, _, name = lease.partition("/")
-            is_left = spec.source == SOURCE and self.cache.lease((namespace, name)) is None
-            if is_left or before.get(lease) != after.get(lease):
+            is_left = watcher.marks.is_ours(lease) and self.cache.lease((namespace, name)) is None
+            if (
+                is_left
+                or before.get(lease) != after.get(lease)
+                or marks.get(lease) != watcher.marks.by_lease.get(lease)
+            ):
                 self.queue.add(QueueKey.lease(namespace, name))
+        if marks != watcher.marks.by_lease:
+            self.listener.on_view_changed(watcher.name)

@@ -48,6 +48,7 @@ class ConditionType(StrEnum):
     NODES_UPDATED = "NodesUpdated"
     NODE_FAILING = "NodeFailing"
     TOKEN_KEYS_STALE = "TokenKeysStale"
+    SHARED_QUORUM = "SharedQuorum"
     NAMESPACES_UNREADABLE = "NamespacesUnreadable"
     WATCHES_REFUSED = "WatchesRefused"
     CERTIFICATE_EXPIRES_SOON = "CertificateExpiresSoon"
@@ -67,6 +68,7 @@ class Reason(StrEnum):
     CHANGED_BY_POLICY = "ChangedByPolicy"
     CHANGED_BY_ANOTHER = "ChangedByAnother"
     NO_ANSWER = "NoAnswer"
+    OTHER_CLUSTER = "OtherCluster"
 
     # A LeaderLease.
     LEADER_ELECTED = "LeaderElected"
@@ -119,6 +121,7 @@ class Reason(StrEnum):
     EXPIRED = "Expired"
     UNREADABLE = "Unreadable"
     NOT_ACCEPTED = "NotAccepted"
+    UNMARKED = "Unmarked"
     LIST_FAILED = "ListFailed"
     WATCH_FAILED = "WatchFailed"
 

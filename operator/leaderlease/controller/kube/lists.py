@@ -23,6 +23,7 @@ from leaderlease.base.backoff import doubled
 from leaderlease.base.log_fields import about
 from leaderlease.controller.kube.apiserver import FORBIDDEN, NOT_FOUND, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import WATCHED, Cache
+from leaderlease.controller.kube.cluster import Cluster
 from leaderlease.controller.kube.conditions import TRUE, Condition, ConditionType, Reason
 from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import (
@@ -127,6 +128,7 @@ class Lists:
 
     Attributes:
         synced: Set once the LeaderQuorums have been listed and a first list has been attempted in every namespace.
+        cluster: The identity of the cluster, which is read before the LeaderQuorums.
     """
 
     settings: Settings
@@ -137,6 +139,7 @@ class Lists:
 
     def __post_init__(self) -> None:
         self.synced = asyncio.Event()
+        self.cluster = Cluster(self.api)
         self._quorums = _Scope([LEADER_QUORUM])
         kinds = [kind for kind in WATCHED if kind.is_namespaced]
         self._namespaces = {name: _Scope(kinds, name) for name in self.settings.watch_namespaces or ("",)}
@@ -218,6 +221,8 @@ class Lists:
 
     async def _list(self, scope: _Scope) -> None:
         scope.wanted.clear()
+        if scope is self._quorums:
+            await self.cluster.read()
         if scope.failures:
             for kind in scope.kinds:
                 await self._check(kind, scope)  # no full lists while one kind is refused

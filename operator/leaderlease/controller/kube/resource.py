@@ -11,7 +11,7 @@ API_VERSION: Final = f"{GROUP}/{VERSION}"
 MANAGER: Final = "leaderlease-operator"
 """The field manager name for the operator's writes, also used as the reporting controller in Events."""
 SOURCE: Final = "kubernetes"
-"""The ``source`` value that identifies lease declarations that the operator manages and may withdraw."""
+"""The ``source`` value that identifies lease declarations that an operator manages."""
 
 LABEL_LEASE: Final = f"{GROUP}/lease"
 """Label on every object that belongs to a LeaderLease. Its value is the LeaderLease's name."""
@@ -89,6 +89,7 @@ class Kind(msgspec.Struct, frozen=True):
 LEADER_LEASE: Final = Kind("LeaderLease", group=GROUP, version=VERSION, plural="leaderleases")
 LEADER_QUORUM: Final = Kind("LeaderQuorum", group=GROUP, version=VERSION, plural="leaderquorums", is_namespaced=False)
 POD: Final = Kind("Pod", group="", version="v1", plural="pods")
+NAMESPACE: Final = Kind("Namespace", group="", version="v1", plural="namespaces", is_namespaced=False)
 STATEFUL_SET: Final = Kind("StatefulSet", group="apps", version="v1", plural="statefulsets")
 CONFIG_MAP: Final = Kind("ConfigMap", group="", version="v1", plural="configmaps")
 SERVICE: Final = Kind("Service", group="", version="v1", plural="services")

@@ -72,6 +72,8 @@ class Observer:
             wanted=declaration(spec, pods),
             declared=(watcher.declared or {}).get(f"{namespace}/{name}") if watcher is not None else None,
             is_declared_known=watcher is not None and watcher.declared is not None,
+            other_cluster=watcher.marks.other_cluster(f"{namespace}/{name}") if watcher is not None else "",
+            needs_mark=watcher is not None and watcher.marks.needs_mark(f"{namespace}/{name}"),
             declare_error=declare_error,
             history=watcher.history(f"{namespace}/{name}") if watcher is not None else EMPTY,
             is_history_known=watcher is not None and watcher.is_history_known,

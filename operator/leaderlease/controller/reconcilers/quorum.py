@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from leaderlease.controller.actions import Action
 from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.connections.sharing import Sharing
 from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.jwks import JwksPublisher
 from leaderlease.controller.kube.apiserver import Api
@@ -36,6 +37,7 @@ class QuorumReconciler:
     writer: Writer
     installation: Installation
     jwks: JwksPublisher
+    sharing: Sharing
     own_checks: Sequence[Expiry | Lists | Watches]
     """The parts whose problems appear on the operator's own LeaderQuorum."""
 
@@ -74,6 +76,7 @@ class QuorumReconciler:
         if watcher is None:
             return []
         found = [failed_condition(self.writer.failures_shown_on(QueueKey.quorum(name))), self.jwks.problem(name)]
+        found.append(self.sharing.check(name))
         if name == self.settings.lease_quorum:
             found += [part.problem() for part in self.own_checks]
         problems = [one for one in found if one is not None]

@@ -85,7 +85,9 @@ class Requests:
             case ReadLease():
                 return self._note(await self.api.get(LEASE, namespace, name))
             case ReadDeclaration():
-                return Declared(*await self._watcher().read_declaration(view.name))
+                watcher = self._watcher()
+                found = await watcher.read_declaration(view.name)
+                return Declared(*found, needs_mark=watcher.marks.needs_mark(view.name))
             case WriteDeclaration(spec, after):
                 generation = await self._watcher().replace_declaration(view.name, spec, after.generation, after.origin)
                 return Declared(spec, generation, after.origin)

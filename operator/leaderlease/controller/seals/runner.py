@@ -143,6 +143,9 @@ class Seals:
             return None
         if entry.body["metadata"]["uid"] != uid or is_gone(entry.body):
             return None
+        watcher = self.watchers.get(entry.spec.quorum)
+        if watcher is not None and watcher.marks.other_cluster("/".join(key)):
+            return None
         pods = self.cache.pods_of(key, entry.spec)
         return view_of(entry.body, entry.spec, pods=pods, allowed=self.settings.allow_replace)
 
@@ -174,7 +177,7 @@ class Seals:
         """Run one round: send each request that ``steps.advance`` returns, and pass it the answer, until it rests.
 
         The view is taken from the cache again after each answer. There is none once this replica may not write, or the
-        LeaderLease is gone or replaces no Lease.
+        LeaderLease is gone or replaces no Lease, or another cluster has declared the lease.
 
         Returns: The pause until the next round, or None if there is no view and the task must end.
         """

@@ -164,7 +164,7 @@ def _redeclare(state: State, declared: Declared, view: View) -> State:
     """Bring the declaration up to date, without opening or closing it."""
     wanted = _opened(view) if _is_open(declared, view) else view.wanted
     is_in_out = is_unsealing(declared.spec) and state.lease is not None and state.lease.sealed_by == view.name
-    if declared.spec != wanted and not is_in_out:
+    if (declared.spec != wanted or declared.needs_mark) and not is_in_out:
         return _ask(state, Step.REDECLARE, WriteDeclaration(wanted, declared))
     return _choose(state, declared, view)
 

@@ -73,11 +73,13 @@ class Declared(msgspec.Struct, frozen=True):
     Attributes:
         spec: None if the lease is not declared.
         origin: The node and the era that reported the generation. Another era can use the same number again.
+        needs_mark: Whether it lacks the mark of this cluster, and can get it.
     """
 
     spec: Spec | None
     generation: int
     origin: str
+    needs_mark: bool = False
 
 
 class StepFailed(msgspec.Struct, frozen=True):

@@ -2,15 +2,19 @@
 
 import asyncio
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
 import leaderlease
 from leaderlease.blocking import connect
+from leaderlease.client.queries import declare_spec
+from leaderlease.controller.connections.marks import Claim
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.errors import LeaseRefused
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.wire.session import Transition
+from leaderlease.wire.session import Spec, Transition
 from support.controller import Listener
 from support.durations import LONG_LEASE
 from support.waiting import until, until_async
@@ -47,6 +51,30 @@ async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQu
             assert watcher.history(name).terms[0].reason == "Released"
     finally:
         await watcher.stop()
+
+
+async def test_declaration_that_another_cluster_has_just_marked_is_not_written(quorum: LocalQuorum) -> None:
+    name, spec = "shop/marked", Spec(3_000, source="kubernetes")
+    east, west = (
+        QuorumWatcher("default", quorum.endpoints, {}, Listener(), claim=partial(Claim, one))
+        for one in ("east", "west")
+    )
+    try:
+        for watcher in (east, west):
+            watcher.start()
+            await until_async(partial(getattr, watcher, "is_history_known"))
+        await declare_spec(east.client, name, spec)
+        await east.refresh_declared()
+        await west.refresh_declared()
+        await east.declare(name, spec)
+        for write in (partial(west.withdraw, name), partial(west.declare, name, spec)):
+            with pytest.raises(LeaseRefused, match="take-over=east"):
+                await write()
+        with pytest.raises(LeaseRefused, match="take-over=east"):
+            await west.replace_declaration(name, *await west.read_declaration(name))
+        assert (await east.look_up(name)).source_cluster == "east"
+    finally:
+        await asyncio.gather(east.stop(), west.stop())
 
 
 async def test_unready_pods_are_reported_to_nodes(quorum: LocalQuorum) -> None:

@@ -32,6 +32,7 @@ async def resting(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Replic
     watcher = replica.watchers["default"] = QuorumWatcher("default", (), {}, replica)
     watcher._update_view(AVAILABLE, is_settled=True)
     watcher.is_history_known = True
+    replica.lists.cluster.tried.set()
     tasks = [asyncio.create_task(part.run()) for part in (replica.leadership, replica.jwks)]
     try:
         await asyncio.sleep(MID_REST_S)

@@ -307,3 +307,10 @@ def test_l24_too_short_duration_changes_the_report_and_no_step(endpoints: Endpoi
 
 def test_program_that_no_duration_outlasts_is_told_to_shorten_its_own() -> None:
     assert "shorten the program's own" in Round(replace(HELD, asked_s=2**31 - 1), CLOSED).verdict.message
+
+
+def test_open_declaration_without_a_mark_is_written_again_and_stays_open() -> None:
+    read = advance(START, SEALED, VIEW)
+    unmarked = Declared(OPEN, 1, "node", needs_mark=True)
+    assert advance(read, unmarked, VIEW).request == WriteDeclaration(OPEN, unmarked)
+    assert advance(read, Declared(OPEN, 1, "node"), VIEW).step is not Step.REDECLARE

@@ -30,7 +30,7 @@ def test_declaration_encoding_keeps_positions_of_existing_fields() -> None:
     spec = wire.Spec(1_000, 25, ("alice",), "Paused", ("billing",), ("uid-1",), "kubernetes", 600, 150, "Ordinal", 5)
     written = msgspec.msgpack.encode(spec)
     assert written[1 : len(BEFORE)] == BEFORE[1:]
-    assert written == b"\x9e" + BEFORE[1:] + bytes.fromhex("cd0258cc96a74f7264696e616c05a0c200")
+    assert written == b"\x9f" + BEFORE[1:] + bytes.fromhex("cd0258cc96a74f7264696e616c05a0c200a0")
 
 
 def test_undecodable_declaration_pauses_lease_until_it_is_redeclared() -> None:
