@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from e2e.harness import kube, many
-from e2e.harness.host_loss import ServedLease
+from e2e.harness import kube, many, plugin
+from e2e.harness.host_loss import ServedLease, active_operator, cut_from_nodes
 from e2e.harness.work import SERVICE, Caller, Work
 
 pytestmark = pytest.mark.slow
@@ -61,6 +61,22 @@ def test_standby_routes_traffic_when_the_host_of_the_leader_and_the_active_opera
         log = kube.kubectl("logs", served.standby, "-n", kube.NAMESPACE, "--since=60s")
     kube.settle()
     assert "this standby routes traffic" in log
+
+
+@pytest.mark.alone
+def test_active_operator_that_is_cut_off_from_the_nodes_does_not_take_traffic_back(work: Work) -> None:
+    def changes() -> int:
+        found = kube.get("endpointslice", f"{SERVICE['name']}-leader", "-n", work.space)
+        return int(found["metadata"]["generation"])
+
+    served = ServedLease(work)
+    before = changes()
+    with cut_from_nodes(active_operator()):
+        assert plugin.run("transfer", f"{work.space}/app", "--to", "new").code == 0
+        print(f"seconds without an answer: {served.unanswered_s()}")
+        kube.until("the standby reports it", lambda: (work.status().get("holder") or {}).get("identity") == "new")
+        assert (active_operator(), changes()) == (served.standby, before + 1)
+    kube.settle()
 
 
 def _endpoints(space: str) -> dict[str, str]:

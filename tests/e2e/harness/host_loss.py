@@ -1,6 +1,10 @@
 """Stages a leader that shares its host with the active operator replica, and sends requests to its Services."""
 
+import contextlib
 import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
 
 from e2e.harness import kube, members, plugin
 from e2e.harness.work import SERVICE, Caller, Work
@@ -19,6 +23,22 @@ def operator_hosts() -> dict[str, str]:
     """Return the host of each operator replica."""
     pods = kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.OPERATOR_LABELS)
     return {one["metadata"]["name"]: one["spec"]["nodeName"] for one in pods}
+
+
+@contextlib.contextmanager
+def cut_from_nodes(replica: str) -> Iterator[None]:
+    """Drop an operator replica's packets to the nodes, in its pod's own network namespace. It keeps the API server."""
+    pod = kube.get("pod", replica, "-n", kube.NAMESPACE)
+    assert not pod["spec"].get("hostNetwork")
+    network = Path(f"/proc/{min(kube.processes_of(pod['metadata']['uid']))}/ns/net")
+    assert network.readlink() != Path("/proc/self/ns/net").readlink()
+    iptables = ("nsenter", f"--net={network}", shutil.which("iptables") or "/usr/sbin/iptables")
+    rule = ("OUTPUT", "--protocol", "tcp", "--dport", "7400", "--jump", "DROP")
+    kube.run(*iptables, "--insert", *rule)
+    try:
+        yield
+    finally:
+        kube.run(*iptables, "--delete", *rule)
 
 
 def _are_apart(hosts: dict[str, str]) -> bool:
