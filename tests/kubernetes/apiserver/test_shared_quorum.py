@@ -9,6 +9,7 @@ import pytest
 
 import leaderlease
 from apiserver.conftest import install_crds
+from compat.mixed import LATEST, mixed_quorum, restart_as
 from leaderlease.client.blocking.client import Client, connect
 from leaderlease.client.queries import declare_spec
 from leaderlease.local.quorum import LocalQuorum
@@ -17,6 +18,7 @@ from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer
 from support.mirror import GROUP, World, announce, declared, serving, start
 from support.operators import Replica, condition
+from support.releases import unpack
 from support.waiting import until
 
 QUORUM = "shared"
@@ -175,6 +177,38 @@ def test_operator_that_may_not_read_its_cluster_works_and_says_so(
         until("it is reported", lambda: east.condition("SharedQuorum") == "Unreadable")
         refusal.left = 0
         until("it marks", lambda: marks(admin, east) == {"kept": east.uid, "far": "other"})
+
+
+@pytest.mark.slow
+def test_operators_manage_all_through_an_upgrade_and_a_rollback(api: ApiServer, namespace: str, tmp_path: Path) -> None:
+    old, replicas = unpack(LATEST), []
+    site = Site(api, namespace, tmp_path, replicas)
+    with mixed_quorum(tmp_path / "quorum", [old] * 3) as nodes, connect(nodes.endpoints) as admin, ExitStack() as stack:
+        announce(nodes, api, QUORUM)
+        stack.callback(api.request, "DELETE", f"{GROUP}/leaderquorums/{QUORUM}")
+        replica = site.start("--resync", "2")
+        stack.callback(replica.stop)
+        site.declare("kept", "deleted", "brief")
+        site.world.delete("brief")
+        until("old nodes lose only that one", lambda: marks(admin, site) == {"kept": "", "deleted": ""})
+        assert admin.declaration(f"{namespace}/kept").generation == 1
+
+        for number, node in enumerate(nodes.nodes):
+            restart_as(nodes, node)
+            site.declare(f"mixed-{number}")
+            site.world.delete(f"mixed-{number}")
+        until("all are marked", lambda: marks(admin, site) == {"kept": site.uid, "deleted": site.uid})
+        assert (site.condition("TokenKeysStale"), replica.stop()) == ("", 0)
+
+        site.world.delete("deleted")
+        for node in nodes.nodes:
+            restart_as(nodes, node, old)
+        earlier = Replica(api, tmp_path, "earlier", ("--lease-quorum", QUORUM), code=old)
+        stack.callback(earlier.stop)
+        site.world.apply("kept", mode="Paused")
+        until("it withdraws a marked one", lambda: list(marks(admin, site)) == ["kept"])
+        until("it changes a marked one", lambda: admin.declaration(f"{namespace}/kept").spec.mode == "Paused")
+        until("it replaces marked keys", lambda: RECEIVED in earlier.output)
 
 
 def declare_for(nodes: LocalQuorum, name: str, mark: str) -> None:
