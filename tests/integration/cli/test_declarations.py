@@ -55,6 +55,22 @@ def test_applying_exported_declarations_restores_every_field(
         assert client.declaration(f"{prefix}later").spec is not None
 
 
+def test_backup_neither_carries_nor_removes_the_mark_of_a_kubernetes_cluster(
+    ask: Cli, endpoints: str, tmp_path: Path
+) -> None:
+    for name in ("marks/kept", "marks/restored"):
+        declare(endpoints, name, Spec(3_000, source="kubernetes", source_cluster="east"))
+    (file := tmp_path / "backup").write_text(backup := ask("declarations", "-o", "yaml").out)
+    assert "source_cluster" not in backup
+    with blocking.connect(endpoints) as client:
+        client.withdraw("marks/restored")
+        assert ask("declarations", "--apply", file).code == 0
+        assert [client.declaration(f"marks/{name}").spec.source_cluster for name in ("kept", "restored")] == [
+            "east",
+            "",
+        ]
+
+
 def test_l21_backup_shows_replaces_but_applying_it_opens_no_declaration(
     ask: Cli, endpoints: str, tmp_path: Path
 ) -> None:
