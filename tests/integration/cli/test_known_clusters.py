@@ -91,7 +91,7 @@ def test_member_restarts_and_warns_without_a_record_and_writes_it_when_it_can(al
     node.state = unwritable
     alone.start()
     names(node.output, BOOTSTRAP_LEFT, str(unwritable), "StateDirectory=")
-    assert BOOTSTRAP_LEFT in succeed("leaderlease status", [node]).out
+    names(succeed("leaderlease status", [node]).out, BOOTSTRAP_LEFT, "StateDirectory=")
     node.stop()
 
     node.state = writable
