@@ -48,7 +48,7 @@ def _explain_omission(name: str, kept: Spec, omitted: Sequence[str]) -> str:
     passed = ", ".join(_as_argument(field, getattr(kept, field)) for field in omitted)
     return (
         f"{name} is declared with {passed}, which this call omits; nothing was changed. Pass each, with this or a new "
-        f"value. To reset them instead, pass the generation from declaration({name!r}) as after="
+        f"value. To remove these rules instead, pass the generation from declaration({name!r}) as after="
     )
 
 
