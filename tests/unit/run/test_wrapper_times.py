@@ -340,7 +340,7 @@ async def test_wrapper_exits_with_error_if_it_cannot_release_permanent_lock(run:
     run.node.silent.add(wire.ReleaseRequest)
     await run.report("exited 0")
     assert await run.task == OutcomeUnknown.exit_code
-    names(run.messages[-1], (await run.quorum.received(wire.ReleaseRequest)).nonce)
+    names(run.messages[-1], f"--nonce {(await run.quorum.received(wire.ReleaseRequest)).nonce} --ended")
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
