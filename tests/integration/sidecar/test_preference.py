@@ -76,7 +76,7 @@ def test_preferred_candidate_does_not_replace_the_leader_until_failback_is_enabl
     first = sidecars.start("db-0", "patience", *_at(nodes, 1))
     _waits(first, "db-1")
     assert second.document()["term"] == term
-    _declare(nodes.endpoints, "patience", duration=LONG_LEASE, preference="Ordinal")
+    _declare(nodes.endpoints, "patience", duration=LONG_LEASE, preference="Ordinal", no_failback=0)
     assert first.until_leader()["term"] == term + 1
 
 
