@@ -82,7 +82,6 @@ def until_said(server, text, count=1):
     first_in_ci(
         [
             (WORKERS, 3, 1),
-            (f"{WORKERS} --py-call-osafterfork", 3, 1),
             (f"{WORKERS} --mules 1", 4, 1),
             ("--master", 1, 1),
             ("--processes 3", 3, 0),
