@@ -186,6 +186,7 @@ class Installation:
         asked = {"uid": "1", "kind": kind, "operation": "CREATE", "namespace": pod["metadata"]["namespace"]}
         body = json.dumps({"apiVersion": "admission.k8s.io/v1", "request": {**asked, "object": dict(pod)}}).encode()
         context = ssl.create_default_context(cadata=bundle.decode())
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # The API server requires no key identifiers.
         head = f"POST /mutate HTTP/1.1\r\nHost: {name}\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n"
         with (
             socket.create_connection((self.operator.address, 9443), 10) as raw,
