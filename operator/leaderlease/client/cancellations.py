@@ -1,7 +1,8 @@
 """Reports each cancellation of a task, also one that the task takes back (H23).
 
 ``Task.cancelling`` forgets the cancellation of a timeout or a task group when its block ends, and asyncio has no hook.
-So a task that is watched gets a ``cancel`` of its own, until it is done.
+So a task that is watched gets a ``cancel`` of its own, until it is done. A method that was bound earlier, as for a
+signal handler, bypasses that, so a block also reads the count.
 """
 
 import asyncio

@@ -287,10 +287,11 @@ async def test_h23_allowed_time_goes_to_nobody_else_unless_the_work_has_ended(
         return admin.get(block.lease.name).holder is not None
 
     tasks = [asyncio.create_task(run(block, kind))]
+    cancel = tasks[0].cancel  # bound before the block watches its task, as for a signal handler
     try:
         await until_async(block.has_checked.is_set)
         if way.outside == "cancel":
-            tasks[0].cancel()
+            cancel()
         elif way.outside == "close":
             tasks.append(asyncio.create_task(exit_beside(block)))
         if outcome == WAITS:
