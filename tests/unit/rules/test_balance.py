@@ -127,6 +127,12 @@ def test_p19_answer_stands_although_a_later_list_is_less_exact() -> None:
     assert listed(listed(None, 1_000, 0, 0), 2_000, -5, -5).unanswered == set()
 
 
+def test_p19_join_is_an_answer_although_a_later_list_is_less_exact() -> None:
+    """The node may never see a renewal of the new seat."""
+    early = listed(listed(None, 1_000, 0), 2_100, 2_050, 2_000)
+    assert listed(early, 3_000, 2_900, 1_999).unanswered == set()
+
+
 def test_p19_new_term_of_a_seat_is_a_join() -> None:
     assert listed(listed(None, 1_000, 0, 0), 3_000, 1_900, 2_000, term=TERM + 1).unanswered == {0}
 

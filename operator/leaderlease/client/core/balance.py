@@ -27,6 +27,7 @@ class ShardView(NamedTuple):
     Attributes:
         seats, owners: The held parts, by number.
         joined_ms: When the newest seat was taken, by the candidate's clock.
+        newest: That seat. Its join is its answer, which a comparison of two lists would miss by their inexact times.
         unanswered: The seats that have not been renewed since then. Until ``ANSWER_MS`` has passed, all seats.
     """
 
@@ -34,6 +35,7 @@ class ShardView(NamedTuple):
     seats: Mapping[int, LeaseInfo]
     owners: Mapping[int, LeaseInfo]
     joined_ms: float = -math.inf
+    newest: int = -1
     unanswered: frozenset[int] = frozenset()
 
 
@@ -74,11 +76,12 @@ def with_answers(view: ShardView, earlier: ShardView | None, *, now_ms: float) -
     earlier = earlier or ShardView(view.total, {}, {})
     renewed_ms = {seat: now_ms - _silence_ms(info) for seat, info in view.seats.items()}
     terms = {seat: info.term for seat, info in earlier.seats.items()}
-    joins_ms = [renewed_ms[seat] for seat, info in view.seats.items() if info.term != terms.get(seat)]
-    joined_ms = max([earlier.joined_ms, *joins_ms])
-    asked = view.seats.keys() if joins_ms else earlier.unanswered & view.seats.keys()
-    unanswered = frozenset(seat for seat in asked if now_ms < joined_ms + ANSWER_MS or renewed_ms[seat] < joined_ms)
-    return view._replace(joined_ms=joined_ms, unanswered=unanswered)
+    joins = [(renewed_ms[seat], seat) for seat, info in view.seats.items() if info.term != terms.get(seat)]
+    joined_ms, newest = max([(earlier.joined_ms, earlier.newest), *joins])
+    asked = frozenset(view.seats) if joins else earlier.unanswered.intersection(view.seats)
+    if now_ms >= joined_ms + ANSWER_MS:
+        asked = frozenset(seat for seat in asked if seat != newest and renewed_ms[seat] < joined_ms)
+    return view._replace(joined_ms=joined_ms, newest=newest, unanswered=asked)
 
 
 def _silence_ms(seat: LeaseInfo) -> int:
