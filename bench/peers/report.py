@@ -8,7 +8,7 @@ import msgspec
 
 from peers.profiles import PROBE, PROFILES
 from peers.systems import RIVALS, LeaderLease
-from peers.work import CRASH_MS, LEASES_EACH, RIVAL_CLIENTS, SCENARIOS, Figures, amounts
+from peers.work import CRASH_MS, LEASES_EACH, REST_MS, RIVAL_CLIENTS, SCENARIOS, SHARED_CLIENTS, Figures, amounts
 
 RATE: Final = "per s"
 
@@ -51,6 +51,7 @@ ROWS: Final = (
     Row("Acquire again, p50", "ms", "again", "p50"),
     Row("Acquire again, p99", "ms", "again", "p99"),
     Row("Acquire again at the leader, p50", "ms", "again", "first_p50"),
+    Row(f"Acquire again after {REST_MS} ms of rest, p50", "ms", "rested", "p50"),
     Row("Acquire a new name, p50", "ms", "new", "p50"),
     Row("Handover, p50", "ms", "handover", "p50"),
     Row("Handover, p90", "ms", "handover", "p90"),
@@ -60,6 +61,7 @@ ROWS: Final = (
     Row("Acquire and release, {clients:,} clients, SDK", RATE, "library", "per_second"),
     Row("Acquire under that load, p99", "ms", "library", "p99"),
     Row("Peak memory of the largest server under that load", "MiB", "library", "peak_mib"),
+    Row(f"Acquire and release, {{clients:,}} tasks share {SHARED_CLIENTS} clients, SDK", RATE, "shared", "per_second"),
     Row("Renewals, {renewers} clients with one lease each", RATE, "renewals", "per_second"),
     Row(f"Renewals, {{renewers}} clients with {LEASES_EACH} leases each", RATE, "batches", "per_second"),
     Row(f"Holder of a {CRASH_MS:,} ms lease killed, p50", "ms", "holder", "p50"),

@@ -43,10 +43,12 @@ class Work(msgspec.Struct, frozen=True):
     prefix: str = ""
     ca: str = ""
     clients: int = 0
+    tasks: int = 0
     sessions: int = 0
     seconds: float = 0
     duration_ms: int = 0
     queue_ms: int = 0
+    rest_ms: int = 0
 
 
 class Clients(contextlib.AsyncExitStack):
@@ -86,13 +88,15 @@ async def new(work: Work, clients: Clients) -> Result:
 
 
 async def _latencies(work: Work, clients: Clients, name: Callable[[int, int], str]) -> Result:
-    """Time the acquires of one client at each node in turn. The first tenth is a warm-up."""
+    """Time the acquires of one client at each node in turn, each after its rest. The first tenth is a warm-up."""
     places = []
     for place in range(PLACES):
         client = await clients.connect(place)
         took: list[float] = []
         end = time.monotonic() + work.seconds / PLACES
         while len(took) < 2 or time.monotonic() < end:
+            if work.rest_ms:
+                await asyncio.sleep(work.rest_ms / 1000)
             took.append(await _cycle(client, name(place, len(took))))
         places.append(took[1 + len(took) // 10 :])
     return {"took_ms": places}
@@ -132,9 +136,11 @@ async def handovers(work: Work, clients: Clients) -> Result:
 
 
 async def library(work: Work, clients: Clients) -> Result:
+    """Give each task a lease of its own, and spread the tasks over the clients."""
     connected = [await clients.connect(i) for i in range(work.clients)]
-    names = await asyncio.gather(*(clients.declare(client, i, LONG_S) for i, client in enumerate(connected)))
-    return await _throughput(work, connected, names)
+    used = [connected[task % work.clients] for task in range(work.tasks)]
+    names = await asyncio.gather(*(clients.declare(client, task, LONG_S) for task, client in enumerate(used)))
+    return await _throughput(work, used, names)
 
 
 async def turns(work: Work, clients: Clients) -> Result:

@@ -23,6 +23,10 @@ SESSION_MS: Final = 9000
 """All clients renew after a third of this, which is the time for which the CPU is measured."""
 RIVAL_CLIENTS: Final = 6
 """How many clients take turns on one key."""
+SHARED_CLIENTS: Final = 3
+"""How many clients the tasks share: one for each server."""
+REST_MS: Final = 100
+"""The time from a release to the next acquire, in which cores go to sleep and caches get cold."""
 LEASES_EACH: Final = 100
 APPLICATION: Final = ("sh", "-c", "echo $$; exec cat")
 """It prints its process id, and runs until it is killed or the benchmark ends."""
@@ -92,8 +96,10 @@ def warm_up(trial: Trial) -> Figures:
     return _library(trial, work.java_warm_up_s if trial.system.name == ZooKeeper.name else work.seconds / 6)
 
 
-def _library(trial: Trial, seconds: float) -> Figures:
-    result = trial.run("library", prefix=fresh("cycle"), clients=trial.work.clients, seconds=seconds)
+def _library(trial: Trial, seconds: float, *, clients: int | None = None) -> Figures:
+    """Acquire and release in many tasks. By default, each has a client of its own."""
+    tasks = trial.work.clients
+    result = trial.run("library", prefix=fresh("cycle"), tasks=tasks, clients=clients or tasks, seconds=seconds)
     return {**_rate(result), **percentiles(result["took_ms"]), "peak_mib": trial.system.memory_mib("VmHWM")}
 
 
@@ -186,7 +192,9 @@ class Scenario(NamedTuple):
 SCENARIOS: Final[Mapping[str, Scenario]] = {
     "protocol": Scenario(_protocol, without=[name for name in SYSTEMS if name != LeaderLease.name], is_delayed=True),
     "library": Scenario(lambda trial: _library(trial, trial.work.seconds), is_delayed=True),
+    "shared": Scenario(lambda trial: _library(trial, trial.work.seconds, clients=SHARED_CLIENTS), is_delayed=True),
     "again": Scenario(lambda trial: _latency(trial, "again", 1), is_delayed=True),
+    "rested": Scenario(lambda trial: _latency(trial, "again", 2, rest_ms=REST_MS), is_delayed=True),
     "new": Scenario(lambda trial: _latency(trial, "new", 1 / 2), is_delayed=True),
     "handover": Scenario(lambda trial: _latency(trial, "handovers", 1, queue_ms=QUEUE_MS), is_delayed=True),
     "turns": Scenario(_turns, is_delayed=True),

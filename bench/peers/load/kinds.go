@@ -40,9 +40,11 @@ type work struct {
 	Endpoints, Names, Command []string
 	Prefix, Name, CA          string
 	Clients, Sessions, Leases int
+	Tasks                     int
 	Seconds                   float64
 	DurationMs                int `json:"duration_ms"`
 	QueueMs                   int `json:"queue_ms"`
+	RestMs                    int `json:"rest_ms"`
 }
 
 var kinds = map[string]func(context.Context, work) result{
@@ -68,13 +70,14 @@ func newNames(ctx context.Context, w work) result {
 	return w.latencies(ctx, func(place, turn int) string { return w.name(places*turn + place) })
 }
 
-// latencies times the acquires of one client at each server in turn. The first tenth is a warm-up.
+// latencies times the acquires of one client at each server in turn, each after its rest. The first tenth is a warm-up.
 func (w work) latencies(ctx context.Context, name func(place, turn int) string) result {
 	var all [][]float64
 	for place := range places {
 		c := w.connect(place, longLease)
 		var took []float64
 		for began := time.Now(); len(took) < 2 || time.Since(began).Seconds() < w.Seconds/places; {
+			time.Sleep(time.Duration(w.RestMs) * time.Millisecond)
 			start := time.Now()
 			release := must(c.acquire(ctx, name(place, len(took))))
 			took = append(took, milliseconds(time.Since(start)))
@@ -125,13 +128,14 @@ func handovers(ctx context.Context, w work) result {
 	return result{"took_ms": took}
 }
 
+// library gives each task a lock of its own.
 func library(ctx context.Context, w work) result {
-	return w.throughput(w.Clients, 1, func(c client, name string) timed { return cycle(ctx, c, name) })
+	return w.throughput(w.Tasks, w.Clients, 1, func(c client, name string) timed { return cycle(ctx, c, name) })
 }
 
 // turns lets all clients compete for one lock.
 func turns(ctx context.Context, w work) result {
-	return w.throughput(w.Clients, 1, func(c client, _ string) timed { return cycle(ctx, c, w.name(0)) })
+	return w.throughput(w.Clients, w.Clients, 1, func(c client, _ string) timed { return cycle(ctx, c, w.name(0)) })
 }
 
 // cycle acquires and releases. Its latency is that of the acquire.
@@ -146,7 +150,7 @@ func cycle(ctx context.Context, c client, name string) timed {
 }
 
 func renewals(ctx context.Context, w work) result {
-	return w.throughput(w.Sessions, w.Leases, func(c client, prefix string) timed {
+	return w.throughput(w.Sessions, w.Sessions, w.Leases, func(c client, prefix string) timed {
 		names := make([]string, w.Leases)
 		for i := range names {
 			names[i] = fmt.Sprint(prefix, "-", i)
@@ -163,13 +167,15 @@ func renewals(ctx context.Context, w work) result {
 // A timed function does one operation, and returns its latency.
 type timed func() time.Duration
 
-// throughput repeats one operation per client in closed loops, after a warm-up. Each counts weight times.
+// throughput repeats one operation per task in closed loops, after a warm-up. Each counts weight times.
+// The tasks are spread over the clients.
 // Operations that have begun are awaited and counted, because some take as long as the measurement.
-func (w work) throughput(clients, weight int, prepare func(client, string) timed) result {
-	operations := parallel(clients, func(i int) timed { return prepare(w.connect(i, longLease), w.name(i)) })
+func (w work) throughput(tasks, clients, weight int, prepare func(client, string) timed) result {
+	connected := parallel(clients, func(i int) client { return w.connect(i, longLease) })
+	operations := parallel(tasks, func(i int) timed { return prepare(connected[i%clients], w.name(i)) })
 	repeat := func(seconds float64) result {
 		start := time.Now()
-		took := slices.Concat(parallel(clients, func(i int) (took []float64) {
+		took := slices.Concat(parallel(tasks, func(i int) (took []float64) {
 			for time.Since(start).Seconds() < seconds {
 				took = append(took, milliseconds(operations[i]()))
 			}
