@@ -48,6 +48,7 @@ class Lead(OfAsyncClient):
         assert task is not None
         cancelling = task.cancelling()
         lease = await self._acquire()
+        Grant.of(lease).listen(is_in_loop=True)
         if lease.lost.is_set() or lease.step_down_requested.is_set():
             await lease.release(lease.successor)
             raise LeaseLost(f"{lease.name}: term {lease.term} ended before the work started")

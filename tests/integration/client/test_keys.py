@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import json
+import weakref
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ import leaderlease
 from leaderlease import blocking
 from leaderlease.base.parsing.names import stored_name
 from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.lease import Grant
 from leaderlease.client.transport import pod_directory
 from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
@@ -228,6 +230,44 @@ def test_client_forgets_the_keys_that_it_has_used() -> None:
                 client._core.campaigns.at_node.tenures._changes,
             )
         )
+
+    simulate(scenario)
+
+
+def test_released_lease_is_freed_without_the_garbage_collector() -> None:
+    """Collections would pause a program that takes many locks."""
+
+    async def scenario(cluster: ServedCluster) -> None:
+        client = await cluster.client("a", endpoint("1"))
+        await client.declare("shop/used", keys=True)
+        acquired = await client.acquire("shop/used/a", "a")
+        await acquired.release()
+        async with client.lead("shop/used/b", "a") as led:
+            led.check(0.1)
+        left = weakref.WeakSet([acquired, led, Grant.of(acquired), Grant.of(led)])
+        del acquired, led
+        await asyncio.sleep(10)
+        assert not left
+
+    gc.disable()
+    try:
+        simulate(scenario)
+    finally:
+        gc.enable()
+
+
+def test_released_lease_can_be_given_up_after_the_application_has_dropped_it() -> None:
+    """An interrupted blocking call does that, through the inside of the lease."""
+
+    async def scenario(cluster: ServedCluster) -> None:
+        client = await cluster.client("a", endpoint("1"))
+        await client.declare("shop/used", keys=True)
+        grant = Grant.of(await client.acquire("shop/used/a", "a"))
+        assert await grant.release("", None)
+        await asyncio.sleep(10)
+        successor = await client.acquire("shop/used/a", "b")
+        grant.abandon()
+        assert (grant.lease.is_released, grant.is_lost, await successor.renew()) == (True, False, True)
 
     simulate(scenario)
 
