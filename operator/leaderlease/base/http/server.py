@@ -119,8 +119,6 @@ class Server:
         server = await loop.create_server(lambda: _Connection(self, loop), *bind_address(host, port), backlog=1)
         set_backlog(server, socket.SOMAXCONN)
         self._servers.append(server)
-        if self._sweeper is None:
-            self._sweeper = loop.call_later(SWEEP_S, self._sweep)
         bound: int = server.sockets[0].getsockname()[1]
         return bound
 
@@ -138,6 +136,12 @@ class Server:
         for connection in list(self.connections):
             connection.close()
 
+    def admit(self, connection: _Connection) -> None:
+        """Register a connection. Timeouts are checked only while there is one, so an unused server never wakes."""
+        self.connections.add(connection)
+        if self._sweeper is None:
+            self._sweeper = asyncio.get_running_loop().call_later(SWEEP_S, self._sweep)
+
     def take_turn(self, connection: _Connection) -> None:
         """Queue a connection for processing. One connection is processed per event loop iteration."""
         self._ready.append(connection)
@@ -154,7 +158,7 @@ class Server:
 
     def _sweep(self) -> None:
         loop = asyncio.get_running_loop()
-        self._sweeper = loop.call_later(SWEEP_S, self._sweep)
+        self._sweeper = loop.call_later(SWEEP_S, self._sweep) if self.connections else None
         now = loop.time()
         for connection in list(self.connections):
             connection.sweep(now)
@@ -200,7 +204,7 @@ class _Connection(asyncio.BufferedProtocol):
         if self._server.load >= (limit := self._server.connections_max):
             self._refuse(self._server.overloads.refusal(503, f"too many open connections (limit {limit})"))
             return
-        self._server.connections.add(self)
+        self._server.admit(self)
 
     def get_buffer(self, sizehint: int) -> bytearray:
         """Return the shared read buffer. Sharing is safe because the data is copied out before the next read."""

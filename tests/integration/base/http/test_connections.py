@@ -9,6 +9,7 @@ import pytest
 from leaderlease.base.http import server as http
 from leaderlease.base.http.messages import Response
 from leaderlease.base.http.server import Server
+from support.waiting import until_async
 
 
 async def _ends(writer: asyncio.StreamWriter, reader: asyncio.StreamReader) -> bytes:
@@ -72,6 +73,7 @@ async def test_incomplete_request_gets_408_and_idle_connection_is_closed(monkeyp
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(b"GET / HTTP/1.1\r\nHost:")
     assert b"408 Request Timeout" in await _ends(writer, reader)
+    await until_async(lambda: server._sweeper is None)  # The next connection must start the timer again.
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     assert await _ends(writer, reader) == b""
     server.close()
