@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import re
 import statistics
 import subprocess
 import time
@@ -28,6 +29,12 @@ def cpu_s(process: subprocess.Popen[bytes]) -> float:
     """Return the CPU time that a process has used, in seconds, including its threads that have ended."""
     # The clock of clock_getcpuclockid(3). /proc counts in steps of 10 ms, which is too coarse for a process at rest.
     return time.clock_gettime(~process.pid << 3 | 2)
+
+
+def memory(process: subprocess.Popen[bytes]) -> dict[str, float]:
+    """Return the memory of a process in MiB, by the kernel's names."""
+    status = Path(f"/proc/{process.pid}/status").read_text()
+    return {key: int(kib) / 1024 for key, kib in re.findall(r"(VmRSS|VmHWM|RssFile):\s+(\d+)", status)}
 
 
 def millicores[Key](processes: Mapping[Key, subprocess.Popen[bytes]], seconds: float) -> dict[Key, float]:

@@ -1,4 +1,4 @@
-"""CPU time of a sidecar at rest: ``make bench-rest``.
+"""CPU time, wake-ups and memory of a sidecar at rest: ``make bench-rest``.
 
 A leader and a standby run beside a process that only holds a lease with the SDK, all with TLS and with the timers of a
 default LeaderLease. The speed of a core varies, so their CPU time is also given as a multiple of that process's time in
@@ -8,14 +8,16 @@ the same seconds. As after injection, the sidecars watch a port and a lock file,
 import argparse
 import contextlib
 import json
+import re
 import socket
 import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from pathlib import Path
 
-from checkouts import add_checkouts, environments, millicores, spread
+from checkouts import add_checkouts, environments, memory, millicores, spread
 
 from leaderlease.cli.bench.sessions import CA_FILE, tls_options
 from leaderlease.local.ports import free_ports
@@ -43,11 +45,22 @@ def sidecar(lease: str, identity: str, folder: Path, application: socket.socket)
         f"--lease={lease}",
         f"--identity={identity}",
         f"--listen=127.0.0.1:{free_ports()}",
+        f"--listen-pod=127.0.0.1:{free_ports()}",
         f"--state-dir={folder}",
         f"--file={folder / 'leader.json'}",
         f"--lock-file={folder / 'app.lock'}",
         f"--app-port={application.getsockname()[1]}",
     ]
+
+
+def wake_ups(process: subprocess.Popen[bytes]) -> Counter[str]:
+    """Return how often each thread of a process has gone to sleep. A thread that has ended is missing."""
+    found: Counter[str] = Counter()
+    for thread in Path(f"/proc/{process.pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            status = (thread / "status").read_text()
+            found[thread.name] = int(re.findall(r"\bvoluntary_ctxt_switches:\s+(\d+)", status)[0])
+    return found
 
 
 def main() -> None:
@@ -79,13 +92,19 @@ def main() -> None:
             for number, checkout in enumerate(checkouts):
                 start(checkout, who, sidecar(f"bench/rest-{number}", who, files / f"{who}-{number}", application))
             time.sleep(SETTLE_S)
+        before = {key: wake_ups(process) for key, process in processes.items()}
         runs = [millicores(processes, arguments.seconds) for _ in range(RUNS)]
+        woken = {key: (wake_ups(process) - before[key]).total() for key, process in processes.items()}
         if any(json.loads(path.read_text())["token"] != 1 for path in files.glob("leader-*/leader.json")):
             sys.exit("the processes were not at rest: a leader has lost its lease")
         for checkout, who in sorted(processes):
             used = [run[checkout, who] for run in runs]
             ratios = [run[checkout, who] / run[checkout, SDK] for run in runs]
-            print(f"{checkout}, {who}: {spread(used)} millicores, {spread(ratios)} times the {SDK}")
+            rate, mib = woken[checkout, who] / (RUNS * arguments.seconds), memory(processes[checkout, who])
+            print(
+                f"{checkout}, {who}: {spread(used)} millicores, {spread(ratios)} times the {SDK}; "
+                f"{rate:.1f} wake-ups a second; RSS {mib['VmRSS']:.1f} MiB, of which {mib['RssFile']:.1f} are files"
+            )
 
 
 if __name__ == "__main__":

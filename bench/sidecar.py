@@ -17,7 +17,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from checkouts import cpu_s
+from checkouts import cpu_s, memory
 
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
@@ -50,12 +50,6 @@ def start(endpoints: str, port: int, directory: Path, *options: str) -> tuple[su
             if process.poll() is not None:
                 sys.exit(f"the sidecar exited with status {process.returncode}: {' '.join(command)}")
             time.sleep(0.001)
-
-
-def memory(process: subprocess.Popen[bytes]) -> dict[str, float]:
-    """Return the memory of a process in MiB, by the kernel's names."""
-    status = Path(f"/proc/{process.pid}/status").read_text()
-    return {key: int(kib) / 1024 for key, kib in re.findall(r"(VmRSS|VmHWM|RssAnon):\s+(\d+)", status)}
 
 
 async def load(port: int, rate: float, seconds: float, connections: int) -> list[float]:

@@ -8,9 +8,9 @@
 - If a record is marked as released, the next process releases the lease once the application has stopped its work, and
   keeps the record until a majority has responded. It also releases a permanent lock that was held before this machine
   rebooted.
-- While leases are held, a background thread writes the records. The sidecar waits only briefly for a write, because the
-  application must learn immediately that a term is over. On a slow disk, an announcement may therefore precede its
-  record. A release is never sent before its record has been marked as released.
+- While leases are held, a background thread writes the records to a disk. The sidecar waits only briefly for a write,
+  because the application must learn immediately that a term is over. On a slow disk, an announcement may therefore
+  precede its record. A release is never sent before its record has been marked as released.
 
 If a renewal is not recorded, the record merely expires earlier than the lease.
 """
@@ -291,7 +291,7 @@ class StateDir:
         if self.worker is None:
             job()
         else:
-            self.worker.submit(job, lease)
+            self.worker.submit(job, self._file(lease))
 
     def _replace(self, record: SavedLease) -> None:
         try:

@@ -6,8 +6,8 @@
 - If the file cannot be replaced, it is removed, unless the leadership that it reports is still accurate. If the removal
   also fails, the lease is not released until the deadline in the file has passed.
 - The previous process's file is preserved while a lease is being resumed, unless the file reports a term that is over.
-- A background thread writes the file. Deadlines are computed beforehand, so a delayed write cannot extend them. A write
-  is treated as visible to readers as soon as it is queued.
+- A background thread writes the file, unless it is in memory. Deadlines are computed beforehand, so a delayed write
+  cannot extend them. A write is treated as visible to readers as soon as it is queued.
 """
 
 import logging

@@ -5,8 +5,10 @@
   leader.
 - The file lock is reported as free only while the sidecar holds it exclusively. A restarted application therefore
   acquires the lock only after the old term is over, and never observes that term.
-- Each check has a thread of its own, because a file system can hang. One thread for all would be cheaper, but a hung
-  check would then stop the others. The thread repeats the check, and wakes the event loop only if it has news.
+- A check that can hang, on a disk or in ``/proc``, has a thread of its own. One thread for all would be cheaper, but a
+  hung check would then stop the others. The thread repeats the check, and wakes the event loop only if it has news.
+- The checks of files in memory, and the lookup of an open port, run on the event loop and share one timer. The threads
+  for the port and the lock stay, because an application that fails may have used up the pod's processes.
 - Linux lists listeners first, so a check begins with the top of each table. Only a search of the whole tables shows
   that a port is closed: gVisor lists sockets in any order, and Linux skips a listener if an earlier one closes during
   the read.
@@ -25,13 +27,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from leaderlease.base.background.in_memory import is_in_memory
 from leaderlease.base.background.worker import Worker
 from leaderlease.conventions.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.errors import ConfigError
+from leaderlease.sidecar.beat import POLL_S, Beat
 from leaderlease.sidecar.sock_diag import finds_listener
 
-POLL_S: Final = 0.2
-"""Polling interval for the application's port, the lock file (while it is unlocked) and the ``terminating`` file."""
 POLLS_PER_WHOLE_SEARCH: Final = 5
 """While the port stays closed, only one of this many polls reads the whole tables, which can be long."""
 TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
@@ -101,20 +103,14 @@ async def is_port_open(port: int, worker: Worker) -> bool:
     return await worker.call(partial(is_listening, port))
 
 
-async def watch_port(port: int, report: Callable[[bool], None]) -> None:
+async def watch_port(port: int, report: Callable[[bool], None], beat: Beat) -> None:
     """Poll the port until cancelled, reporting whether it is open at startup and after each change."""
     was_open: bool | None = None
     is_failing = False
-    worker = Worker("app-port")
+    worker = Worker("app-port", linger_s=None)
     polls = itertools.count()
-    is_lookup_useful = False
 
     def look() -> bool | None:
-        nonlocal is_lookup_useful
-        if is_lookup_useful and finds_listener(port):
-            return None
-        # Do not repeat a lookup that has failed: each one may make the host load a module, or write to its audit log.
-        is_lookup_useful = False
         is_whole = next(polls) % POLLS_PER_WHOLE_SEARCH == 0
         is_open = _search(port, is_whole=is_whole) if was_open is False else is_listening(port)
         return is_open if is_open != was_open or is_failing else None
@@ -135,8 +131,13 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
             is_failing = False
             if is_open != was_open:
                 log.info("the application's port %d is %s", port, "open" if is_open else "not open")
-                was_open = is_lookup_useful = is_open
+                was_open = is_open
                 report(is_open)
+                # The first lookup may wait while the host loads a module. Do not repeat one that has failed: each one
+                # may make the host try that again, or write to its audit log.
+                if is_open and await worker.call(partial(finds_listener, port)):
+                    await beat.poll(lambda: None if finds_listener(port) else True)
+                    continue
         await asyncio.sleep(POLL_S)
 
 
@@ -151,7 +152,7 @@ class LockFile:
         ConfigError: The file cannot be created.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, beat: Beat) -> None:
         self._path = path
         self.is_new = not os.access(path, os.F_OK)
         self.is_held = False
@@ -160,6 +161,8 @@ class LockFile:
             self._handle = self._open()
         except OSError as error:
             raise ConfigError(f"--lock-file {path}: {error.strerror}") from error
+        self._worker = Worker("lock-file", linger_s=None)
+        self._poll = beat.poll if is_in_memory(path.parent) and is_in_memory(path) else partial(poll, self._worker)
 
     def _open(self) -> int:
         handle = os.open(self._path, os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NONBLOCK, 0o644)
@@ -170,9 +173,9 @@ class LockFile:
 
     async def watch(self, report: Callable[[bool], Awaitable[None]]) -> None:
         """Report whether the application holds the file lock, at startup and after each change."""
-        worker = Worker("lock-file")
+        worker = self._worker
         while True:
-            if await poll(worker, self._look):
+            if await self._poll(self._look):
                 log.info("the application holds the lock file")
                 self.is_held = True
                 self._is_report_due = True
@@ -232,9 +235,11 @@ class StopHook:
     In a deleted pod, the hook runs at once, and the signal follows when the application has exited.
     """
 
-    def __init__(self, state_dir: Path) -> None:
+    def __init__(self, state_dir: Path, beat: Beat) -> None:
         self._path = state_dir / FILE_TERMINATING
         self._worker = Worker("termination")
+        # The polling would occupy the other worker. ``has_run`` needs that one, so that it cannot overtake ``reset``.
+        self._poll = beat.poll if is_in_memory(state_dir) else partial(poll, Worker("termination"))
 
     async def reset(self) -> None:
         """Remove the file of the previous process, because the hook also runs before a restart of this container."""
@@ -251,5 +256,4 @@ class StopHook:
 
     async def wait(self) -> None:
         """Wait until the hook has run."""
-        # The polling would occupy the other worker. ``has_run`` needs that one, so that it cannot overtake ``reset``.
-        await poll(Worker("termination"), lambda: os.access(self._path, os.F_OK) or None)
+        await self._poll(lambda: os.access(self._path, os.F_OK) or None)

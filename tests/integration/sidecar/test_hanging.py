@@ -32,7 +32,10 @@ Hang = Callable[[Path], HangingFile]
 SHORT, LONG = ("--duration", SHORT_LEASE), ("--duration", "10m")
 WAITS = ("sh", "-c", "echo $LEASE_TERM; read line")
 HANGING_CHECKS = """
-import os, sys, threading
+import os, pathlib, sys, threading
+from leaderlease.base.background import in_memory
+
+in_memory.MOUNTS = pathlib.Path(os.devnull)  # The temporary folder may be on a tmpfs.
 
 def hang(event, arguments):
     name = threading.current_thread().name

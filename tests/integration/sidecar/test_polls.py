@@ -1,4 +1,4 @@
-"""The checks of the port, the lock file and the ``preStop`` hook repeat in their own threads (``liveness.py``)."""
+"""The checks that can hang repeat in their own threads (``liveness.py``): of the port, the lock file and the hook."""
 
 import asyncio
 import contextlib
@@ -17,7 +17,7 @@ import pytest
 from leaderlease.base.background import worker
 from leaderlease.base.background.worker import Worker
 from leaderlease.conventions.sidecar import FILE_TERMINATING
-from leaderlease.sidecar import liveness, sock_diag
+from leaderlease.sidecar import beat, liveness, sock_diag
 from support.program import free_ports
 from support.waiting import PATIENCE_S, until_async
 
@@ -63,9 +63,10 @@ class Pod:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.folder = folder
         self.server = socket.create_server(("127.0.0.1", free_ports(1)[0]))
-        self.lock = liveness.LockFile(folder / "app.lock")
+        self.beat = beat.Beat()
+        self.lock = liveness.LockFile(folder / "app.lock", self.beat)
         self.handle = os.open(folder / "app.lock", os.O_RDONLY)
-        self.hook = liveness.StopHook(folder)
+        self.hook = liveness.StopHook(folder, self.beat)
         self.spies = {"port": Spy(liveness._search), "lock": Spy(self.lock._try_lock), "hook": Spy(os.access)}
         self.reports: dict[str, list[bool]] = {check: [] for check in CHECKS}
         self.calls_at_report: dict[str, int] = {}
@@ -81,7 +82,7 @@ class Pod:
 
     async def start(self) -> None:
         watches: dict[str, Coroutine[Any, Any, None]] = {
-            "port": liveness.watch_port(self.server.getsockname()[1], partial(self._report, "port")),
+            "port": liveness.watch_port(self.server.getsockname()[1], partial(self._report, "port"), self.beat),
             "lock": self.lock.watch(self._report_lock),
             "hook": self._watch_hook(),
         }
@@ -133,7 +134,9 @@ class Pod:
 @pytest.fixture
 async def pod(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Pod]:
     monkeypatch.setattr(liveness, "POLL_S", 0.001)
-    monkeypatch.setattr(liveness, "Worker", partial(Worker, linger_s=0.0))
+    monkeypatch.setattr(beat, "POLL_S", 0.001)
+    monkeypatch.setattr(liveness, "is_in_memory", lambda _: False)  # The temporary folder may be on a tmpfs.
+    monkeypatch.setattr(liveness, "Worker", lambda name, **_: Worker(name, linger_s=0.0))
     made = Pod(tmp_path, monkeypatch)
     try:
         await made.start()
@@ -225,7 +228,7 @@ async def test_h23_hook_of_the_previous_process_does_not_count_while_its_removal
     tmp_path: Path, hung_unlink: threading.Event
 ) -> None:
     (tmp_path / FILE_TERMINATING).touch()
-    hook = liveness.StopHook(tmp_path)
+    hook = liveness.StopHook(tmp_path, beat.Beat())
     both = asyncio.gather(hook.reset(), hook.has_run())
     await until_async(lambda: hook._worker.backlog == 2)
     hung_unlink.set()

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.sidecar import liveness
+from leaderlease.sidecar.beat import Beat
 
 PORT = 8080
 CONNECTION = "   3: 0100007F:1F90 0100007F:4108 01 00000000:00000000 00:00000000 00000000     0        0        4 1"
@@ -49,7 +50,7 @@ async def test_closed_port_is_seen_to_open_behind_connections(
     monkeypatch.setattr(liveness, "POLL_S", 0.001)
     reports: asyncio.Queue[bool] = asyncio.Queue()
     async with asyncio.timeout(30), asyncio.TaskGroup() as tasks:
-        watch = tasks.create_task(liveness.watch_port(PORT, reports.put_nowait))
+        watch = tasks.create_task(liveness.watch_port(PORT, reports.put_nowait, Beat()))
         assert await reports.get() is False
         _write(tables[0], CONNECTION, LISTENER)
         assert await reports.get() is True

@@ -12,6 +12,7 @@ import leaderlease
 from leaderlease.base.http.messages import HttpError, Request, Stream
 from leaderlease.sidecar import agent, file, liveness
 from leaderlease.sidecar.api.leases import Api
+from leaderlease.sidecar.beat import POLL_S
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.lease import events
 from leaderlease.sidecar.shards.owner import ABSENT_MS, REST_MS
@@ -102,14 +103,14 @@ class Pod:
 async def _poll_in_virtual_time(_: object, look: Callable[[], Any]) -> Any:
     """Replace the thread that polls in real time, because virtual time stands still while a thread works."""
     while (news := look()) is None:  # noqa: ASYNC110
-        await asyncio.sleep(liveness.POLL_S)
+        await asyncio.sleep(POLL_S)
     return news
 
 
 @pytest.fixture
 async def unstarted(virtual_time: VirtualTime, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> AsyncIterator[Pod]:
     monkeypatch.setattr(agent, "system_clock", lambda: (clock, 0))
-    monkeypatch.setattr(agent, "Worker", lambda _: SlowDisk())
+    monkeypatch.setattr(agent, "FileWriter", lambda *_: SlowDisk())
     monkeypatch.setattr(liveness, "poll", _poll_in_virtual_time)
     cluster = ServedCluster(virtual_time)
     await cluster.listen()

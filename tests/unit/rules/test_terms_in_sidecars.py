@@ -72,7 +72,7 @@ async def pod(
 ) -> AsyncIterator[Pod]:
     """The holder of term 1."""
     monkeypatch.setattr(agent, "system_clock", lambda: (clock, 0))
-    monkeypatch.setattr(agent, "Worker", lambda _: SlowDisk())
+    monkeypatch.setattr(agent, "FileWriter", lambda *_: SlowDisk())
     cluster = ServedCluster(virtual_time)
     await cluster.listen()
     made = Pod(await cluster.client("other", endpoint("1")), tmp_path)
