@@ -349,7 +349,7 @@ def test_debug_copy_of_injected_pod_is_admitted(api: ApiServer, shop: str, kept:
 
 SIZE = {"cpu": "200m", "memory": "256Mi"}
 SIZED = {"requests": SIZE, "limits": SIZE}
-DEFAULT = {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "64Mi"}}
+DEFAULT = {"requests": {"cpu": "10m", "memory": "44Mi"}, "limits": {"memory": "64Mi"}}
 KEEP_GUARANTEED = {
     f"resources_{kind}_{name}": amount
     for kind in ("requests", "limits")
@@ -418,8 +418,8 @@ def test_sidecar_of_best_effort_pod_gets_resource_requests_by_default(api: ApiSe
     ("app", "whole", "requests"),
     [
         (SIZED, SIZED, {"cpu": "0", "memory": "0"}),
-        ({"requests": {"cpu": "195m"}}, SIZED, {"cpu": "5m", "memory": "32Mi"}),
-        ({}, SIZED, {"cpu": "10m", "memory": "32Mi"}),
+        ({"requests": {"cpu": "195m"}}, SIZED, {"cpu": "5m", "memory": "44Mi"}),
+        ({}, SIZED, {"cpu": "10m", "memory": "44Mi"}),
         (SIZED, {"limits": SIZE}, None),
         ({}, {"limits": {**SIZE, "memory": "60Mi"}, "requests": {**SIZE, "memory": "60Mi"}}, None),
     ],
@@ -480,10 +480,10 @@ def test_injection_lowers_no_pod_level_request_and_warns_if_the_pod_becomes_burs
     ("item", "requests", "limits"),
     [
         ({"min": {"cpu": "50m", "memory": "128Mi"}}, ("50m", "128Mi"), (None, "128Mi")),
-        ({"max": {"cpu": "2", "memory": "1Gi"}}, ("10m", "32Mi"), ("2", "64Mi")),
+        ({"max": {"cpu": "2", "memory": "1Gi"}}, ("10m", "44Mi"), ("2", "64Mi")),
         ({"maxLimitRequestRatio": {"cpu": "4", "memory": "1"}}, ("25m", "64Mi"), ("100m", "64Mi")),
-        ({"maxLimitRequestRatio": {"cpu": "1100m"}, "max": {"cpu": "2"}}, ("91m", "32Mi"), ("100m", "64Mi")),
-        ({"type": "Pod", "max": {"memory": "312Mi"}}, ("10m", "32Mi"), (None, "56Mi")),
+        ({"maxLimitRequestRatio": {"cpu": "1100m"}, "max": {"cpu": "2"}}, ("91m", "44Mi"), ("100m", "64Mi")),
+        ({"type": "Pod", "max": {"memory": "312Mi"}}, ("10m", "44Mi"), (None, "56Mi")),
     ],
 )
 def test_sidecar_resources_are_adjusted_to_fit_limit_range(

@@ -93,11 +93,11 @@ def test_successor_preference_annotation_is_passed_to_the_sidecar_as_a_flag() ->
 @pytest.mark.parametrize(
     ("annotations", "requests", "limits"),
     [
-        ({}, {"cpu": "10m", "memory": "32Mi"}, {"memory": "64Mi"}),
+        ({}, {"cpu": "10m", "memory": "44Mi"}, {"memory": "64Mi"}),
         ({"requests-memory": "100Mi"}, {"cpu": "10m", "memory": "100Mi"}, {"memory": "100Mi"}),
         ({"limits-memory": "24Mi"}, {"cpu": "10m", "memory": "24Mi"}, {"memory": "24Mi"}),
-        ({"limits-cpu": "1"}, {"cpu": "10m", "memory": "32Mi"}, {"memory": "64Mi", "cpu": "1"}),
-        ({"requests-cpu": "0.5"}, {"cpu": "0.5", "memory": "32Mi"}, {"memory": "64Mi"}),
+        ({"limits-cpu": "1"}, {"cpu": "10m", "memory": "44Mi"}, {"memory": "64Mi", "cpu": "1"}),
+        ({"requests-cpu": "0.5"}, {"cpu": "0.5", "memory": "44Mi"}, {"memory": "64Mi"}),
     ],
 )
 def test_resource_annotations_override_default_requests_and_limits(
