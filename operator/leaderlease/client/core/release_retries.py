@@ -1,9 +1,10 @@
-"""Schedules further releases of a nonce that was given up while a node was out of reach (S5).
+"""Schedules further releases of a nonce that was released or given up after its client had left a node (S5).
 
-That node may have proposed the nonce. The first release then finds nothing at its majority, and the value can still be
-chosen afterwards. Only the client can end it: a node cannot tell it from a lease whose holder has died.
+That node may still propose the nonce, and its value can be chosen after the first release: as a new term, or as the
+released term under a higher ballot. Only the client can end it: a node cannot tell it from a lease whose holder has
+died.
 
-Only a nonce that no caller has seen belongs here, because a release would end work under it.
+These releases name no term. So a nonce belongs here only if this client has created it, and nobody works under it.
 """
 
 from typing import Final
@@ -38,12 +39,12 @@ class ReleaseRetries:
         """Return the milliseconds until the next release, or infinity."""
         return self._timers.due_ms(now)
 
-    def take(self, now: Instant) -> list[tuple[str, str]]:
-        """Return the name and nonce of each release that is due."""
+    def take(self, now: Instant) -> list[tuple[str, str, int]]:
+        """Return the name, the nonce and the preceding pause of each release that is due."""
         due = []
         for nonce in self._timers.take(now):
             name, pause_ms = self._pending.pop(nonce)
-            due.append((name, nonce))
+            due.append((name, nonce, pause_ms))
             if pause_ms < PAUSE_LAST_MS:
                 self._pause(name, nonce, 2 * pause_ms, now)
         return due

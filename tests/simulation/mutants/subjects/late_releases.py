@@ -13,7 +13,7 @@ MUTANTS = (
     Mutant("a holder's release names no term", "S20 H38", "Campaigns.release",
            "term=campaign.term_to_release", "term=0",
            ("test_s20_holder_names_its_term",)),
-    Mutant("the release of a resumed nonce names no term after a move", "S20 H38", "Campaign.term_to_release",
+    Mutant("the release of a resumed nonce names no term after a move", "S20 H38", "Campaign.may_strand",
            "and not self.is_resumed", "",
            ("test_s20_only_a_lock_that_a_left_request_could_strand_is_released_without_its_term",)),
     Mutant("the ballot of a holder's release ends any term", "S20 H38", "release_value",
