@@ -153,6 +153,8 @@ def _schedule_guard_check(step: Step) -> None:
     """Schedule a fallback check of a held lease, in case this node misses its expiry or release."""
     remaining_ms = step.context.remaining_ms
     if remaining_ms is not None:
+        # A short pause would last until this check, and keep every request that does not wait from its answer.
+        step.lease.pause = step.lease.pause and Pause.LEASE_HELD
         schedule_check(step, min(RECHECK_MS, 1 + remaining_ms + step.context.yield_ms))
     elif not step.lease.check_ms:
         # Never replace a scheduled check: frequent requests would postpone it indefinitely.
