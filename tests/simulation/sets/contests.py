@@ -8,7 +8,6 @@ import itertools
 import random
 
 from leaderlease import Client, Denied, LeaderLeaseError
-from leaderlease.wire.session import AcquireRequest
 from simulation.sets.machines import Machines
 from simulation.sets.referee import Referee
 from support.checkers.history import Violation
@@ -20,7 +19,6 @@ CALLERS = 2
 CALLS = 2
 """The number of concurrent callers in each client, and how often each asks for the key of a contest."""
 CALM_CONTESTS = 10
-RELEASED = "has released it"
 RECOVERY_S = 5
 """Time for the nodes to recover from the earlier faults."""
 WAIT_MAX_S = 0.9
@@ -40,13 +38,16 @@ class Contests:
 
     async def hold_one(self, *, has_faults: bool) -> None:
         """Let all clients ask for a new key. With faults, one of them may lose its node."""
-        key = self._new_key()
         round_trip_s = 2 * (self._machines.delay_ms + self._machines.write_ms) / 1000
         if has_faults and self._chance.random() < 0.3:
-            await self._contend_across_cut(key)
+            await self._contend_across_cut(self._new_key())
         else:
-            clients = [*self.clients.values()] * CALLERS
-            await asyncio.gather(*(self._contend(client, key, 8 * round_trip_s) for client in clients))
+            await self.hold_among([*self.clients.values()] * CALLERS, calls=CALLS, wait_max_s=8 * round_trip_s)
+
+    async def hold_among(self, callers: list[Client], *, calls: int, wait_max_s: float) -> None:
+        """Let each caller ask ``calls`` times for a new key, with random timeouts."""
+        key = self._new_key()
+        await asyncio.gather(*(self._contend(client, key, calls, wait_max_s) for client in callers))
 
     async def hold_calm_ones(self) -> None:
         """Hold the contests after the last fault, in which no restart excuses a key that stays held."""
@@ -80,24 +81,11 @@ class Contests:
         if holder is not None and self._machines.may_have_forgotten_release(denied.name, denied.term):
             self._referee.note("release forgotten in a restart", denied.name)
             return
-        if holder is not None and self._outcomes[holder.name] == RELEASED and self._has_left_request(holder.nonce):
-            # The limit in the protocol: the node that it has left writes the same term again, which then expires.
-            self._referee.note("released term written again", denied.name)
-            return
         who = f"{holder.name}, which {self._outcomes[holder.name]}" if holder is not None else "nobody"
         raise Violation(f"stranded: {denied.name} stays held in term {denied.term} by {who}")
 
-    def _has_left_request(self, nonce: str) -> bool:
-        """Return whether the nodes have received requests for a nonce on more than one connection."""
-        asked = [
-            wire
-            for wire in self._machines.wires
-            if any(type(one) is AcquireRequest and one.holder.nonce == nonce for one in wire.requests)
-        ]
-        return len(asked) > 1
-
-    async def _contend(self, client: Client, key: str, wait_max_s: float) -> None:
-        for _ in range(CALLS):
+    async def _contend(self, client: Client, key: str, calls: int, wait_max_s: float) -> None:
+        for _ in range(calls):
             is_waiting = self._chance.random() < 0.8
             await self._call(client, key, self._chance.uniform(0.05, 1) * wait_max_s if is_waiting else 0, hold_s=0)
 
@@ -133,4 +121,4 @@ class Contests:
         self._referee.note("contest won", lease)
         await asyncio.sleep(hold_s)
         await lease.release()
-        self._outcomes[identity] = RELEASED
+        self._outcomes[identity] = "has released it"
