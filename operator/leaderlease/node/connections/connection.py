@@ -251,9 +251,17 @@ class Connection(asyncio.Protocol):
             return
         out, self._out = self._out, []
         urgent, self._urgent = self._urgent, []
-        if not (self.is_congested or self._unwritten) and len(out) <= MESSAGES_PER_WRITE:
-            urgent = urgent + out
-            out = []
+        if self.is_congested or self._unwritten or len(out) > MESSAGES_PER_WRITE:
+            self._write_in_parts(transport, urgent, out, is_last=is_last)
+        else:
+            transport.write(self._encoded(urgent + out))
+        if self._unwritten_bytes + transport.get_write_buffer_size() > WRITE_BUFFER_BYTES_MAX:
+            self.drop(f"{WRITE_BUFFER_BYTES_MAX >> 20} MiB were not read")
+
+    def _write_in_parts(
+        self, transport: asyncio.Transport, urgent: list[Any], out: list[Any], *, is_last: bool
+    ) -> None:
+        """Write the urgent messages, and as many of the others as the connection takes before it is congested."""
         if urgent:
             transport.write(self._encoded(urgent))
         for start in range(0, len(out), MESSAGES_PER_WRITE):
@@ -262,8 +270,6 @@ class Connection(asyncio.Protocol):
         while self._unwritten and (is_last or not self.is_congested) and not transport.is_closing():
             self._unwritten_bytes -= len(self._unwritten[0])
             transport.write(self._unwritten.popleft())
-        if self._unwritten_bytes + transport.get_write_buffer_size() > WRITE_BUFFER_BYTES_MAX:
-            self.drop(f"{WRITE_BUFFER_BYTES_MAX >> 20} MiB were not read")
 
     def _encoded(self, messages: list[Any]) -> bytes:
         """Encode messages as frames, logging and skipping any message that exceeds the frame size limit."""

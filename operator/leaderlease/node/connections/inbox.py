@@ -159,8 +159,8 @@ class Inbox:
         self._urgent: deque[tuple[Any, int]] = deque()
         self._others: deque[tuple[Any, int]] = deque()
         """Both queues store each message with its share of the received bytes."""
-        self._barriers = 0
-        """The number of messages in ``_others`` that a keepalive must not overtake."""
+        self._barrier: object = None
+        """The last message in ``_others`` that a keepalive must not overtake, or None."""
         self._is_held = self._is_full = self._is_resting = False
 
     def put(self, messages: Sequence[Any], size_bytes: int) -> None:
@@ -169,12 +169,13 @@ class Inbox:
         self.turns.backlog_bytes += share * len(messages)
         for message in messages:
             kind = type(message)
-            if kind in _URGENT or (kind is wire.KeepAlive and not (self._barriers or message.dropped)):
+            if kind in _URGENT or (kind is wire.KeepAlive and self._barrier is None and not message.dropped):
                 self._urgent.append((message, share))
                 if len(self._urgent) > KEEPALIVES_MAX and kind is wire.KeepAlive is type(self._urgent[0][0]):
                     self.turns.backlog_bytes -= self._urgent.popleft()[1]
             else:
-                self._barriers += kind not in _PASSED_BY_KEEPALIVES
+                if kind not in _PASSED_BY_KEEPALIVES:
+                    self._barrier = message
                 self._others.append((message, share))
         if not self._urgent or self.handle_next():
             self.turns.serve(self)
@@ -191,7 +192,7 @@ class Inbox:
     def end(self) -> None:
         """Queue the ``END`` sentinel, so that the disconnect is handled after all queued messages."""
         self._others.append((END, 0))
-        self._barriers += 1
+        self._barrier = END
         self.hold(False)
 
     def clear(self) -> None:
@@ -199,15 +200,16 @@ class Inbox:
         self.turns.backlog_bytes -= sum(share for queue in (self._urgent, self._others) for _, share in queue)
         self._urgent.clear()
         self._others = deque(item for item in self._others if item[0] is END)
-        self._barriers = len(self._others)
+        self._barrier = END if self._others else None
 
     def handle_next(self) -> bool:
         """Handle the next queued message, and return whether more messages are ready to be handled."""
         if self._urgent:
             message, share = self._urgent.popleft()
-        elif self._others and not self._is_held and not self._must_wait():
+        elif self._others and not self._is_held and not (len(self._others) > FLOOD_MIN and self._must_wait()):
             message, share = self._others.popleft()
-            self._barriers -= type(message) not in _PASSED_BY_KEEPALIVES
+            if message is self._barrier:
+                self._barrier = None
         else:
             return False
         self.turns.backlog_bytes -= share
@@ -221,8 +223,8 @@ class Inbox:
         return bool(self._urgent or (self._others and not self._is_held))
 
     def _must_wait(self) -> bool:
-        """Return whether the next message is throttled. If so, schedule another check."""
-        if len(self._others) <= FLOOD_MIN or not _asks_members(self._others[0][0]) or not self.turns.is_busy():
+        """Return whether the next message of a flood is throttled. If so, schedule another check."""
+        if not _asks_members(self._others[0][0]) or not self.turns.is_busy():
             return False
         if not self._is_resting:
             self._is_resting = True

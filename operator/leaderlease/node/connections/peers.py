@@ -229,7 +229,7 @@ class PeerLink:
 
     def on_message(self, connection: Connection, message: Any) -> None:
         """Handle a ``Refused`` or ``Endpoints`` message from the peer, and pass any other message to the driver."""
-        if isinstance(message, Refused):
+        if type(message) is Refused:
             self._peers.on_refused(self.member, message)
             connection.close(message.text)
         elif connection.member and type(message) is Endpoints:
@@ -479,8 +479,10 @@ class Peers:
         """Send a response to a peer over the connection that the peer opened."""
         connection = self._inbound.get(member)
         if connection is not None:
-            push = connection.push_urgent if type(message) is Renewed else connection.push
-            push(message)
+            if type(message) is Renewed:
+                connection.push_urgent(message)
+            else:
+                connection.push(message)
 
     def end(self, member: str, reason: str) -> None:
         """Close all connections with a member immediately, and ignore any further messages on those connections.
@@ -558,14 +560,15 @@ class Peers:
 
     def on_message(self, connection: Connection, message: Any) -> None:
         """Pass a message received on an inbound peer connection to the driver."""
-        if isinstance(message, Refused):
+        kind = type(message)
+        if kind is Refused:
             # The peer cannot decode our answer, and reports that before it closes.
             connection.close(message.text)
-        elif connection.context == LEARNER and type(message) is Moved:
+        elif kind is Moved and connection.context == LEARNER:
             # A node without a vote cannot know the members before it has asked them.
             return
         elif connection.member:
-            if type(message) is FollowRequest:
+            if kind is FollowRequest:
                 # Learners do not know each other, and must be connected before they decide together.
                 for learner in message.learners[:MEMBERS_MAX]:
                     if learner.uuid not in self.links:

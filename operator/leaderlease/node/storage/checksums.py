@@ -10,6 +10,7 @@ forget a name, and would verify nothing.
 
 from collections import defaultdict
 from collections.abc import Sequence
+from functools import lru_cache
 from hashlib import blake2b
 from typing import Final
 
@@ -17,6 +18,8 @@ GROUPS: Final = 16_384
 """Number of groups. A lookup searches one of them, which has 1 KiB if there are a million rows."""
 TAG_BYTES: Final = 12
 CRC_BYTES: Final = 4
+PLACES_KEPT: Final = 1_024
+"""Number of recently written rows whose hash is cached. A lease that is in use is written again and again."""
 _HASHER: Final = blake2b(digest_size=TAG_BYTES + 2)
 """Copying this is faster than creating a hash object."""
 
@@ -46,7 +49,7 @@ class Checksums:
 
     def replace(self, name: bytes, crc: int) -> int:
         """Store the CRC of a row, and return the previous one, or 0 if the row is new."""
-        number, tag = _place(name)
+        number, tag = _recent_place(name)
         group = self._groups[number]
         at = group.find(tag) + TAG_BYTES
         if at < TAG_BYTES:
@@ -74,3 +77,6 @@ def _place(name: bytes) -> tuple[int, bytes]:
     hasher.update(name)
     hashed = hasher.digest()
     return (hashed[-1] << 8 | hashed[-2]) % GROUPS, hashed[:TAG_BYTES]
+
+
+_recent_place: Final = lru_cache(maxsize=PLACES_KEPT)(_place)

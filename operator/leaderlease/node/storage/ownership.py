@@ -93,11 +93,12 @@ class OwnershipProof:
 
     def _count_from(self, reading: Instant) -> None:
         self._at = reading
-        self._ends = tuple(at + int(self.timeout_s * 1e9) for at in reading)
+        timeout_ns = int(self.timeout_s * 1e9)
+        self._ends = (reading[0] + timeout_ns, reading[-1] + timeout_ns)
 
 
 def _passed_s(since: Instant, until: Instant) -> float:
-    return max(new - old for new, old in zip(until, since, strict=True)) / 1e9
+    return max(until[0] - since[0], until[-1] - since[-1]) / 1e9
 
 
 def unproved(seconds: float, timeout_s: float) -> str:

@@ -157,12 +157,12 @@ class Writer:
     def oldest_pending_ms(self) -> float:
         """Return how long the oldest uncommitted row has been waiting, or 0.0 if no writes are pending."""
         since_ns = self._writing_since_ns
-        if not since_ns:
+        if not since_ns and self._queue:
             try:
                 since_ns = self._queue[0][4]
-            except IndexError:
+            except IndexError:  # The writer thread has just taken the rows.
                 return 0.0
-        return (time.monotonic_ns() - since_ns) / 1e6
+        return (time.monotonic_ns() - since_ns) / 1e6 if since_ns else 0.0
 
     def close(self) -> None:
         """Write the queued records and stop the writer thread, without running further callbacks.
@@ -261,7 +261,7 @@ class Writer:
         is_claim = False
         before = self._format()
         for kind, key, body, _, _ in batch:
-            if isinstance(body, Removal):
+            if type(body) is Removal:
                 for gone in body.keys:
                     self._ledger.remove(RECORD, gone)
                     removed[gone] = None

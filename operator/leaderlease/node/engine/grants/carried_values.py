@@ -43,7 +43,7 @@ def carried_lock(before: Value | None, era: int, floor: int) -> Value:
 
 def is_carried_lock(value: Value | None) -> bool:
     """Return whether ``value`` is a permanent lock that was preserved from before a disaster recovery."""
-    return value is not None and value.nonce == CARRIED_NONCE
+    return value is not None and value.holder is not None and value.holder.nonce == CARRIED_NONCE
 
 
 def carried_declaration(value: Value) -> Value:

@@ -13,7 +13,7 @@ from typing import Final
 from leaderlease.node.engine.core.background import in_steps
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
-from leaderlease.paxos.acceptor import NEVER, Record
+from leaderlease.paxos.acceptor import NEVER
 from leaderlease.paxos.register import LEASE
 
 EXPIRIES_PER_TURN: Final = 128
@@ -48,10 +48,6 @@ class ExpiryTimers:
         """
         self._driver.background.run(in_steps(list(self._driver.acceptor.guarded), self.watch))
 
-    def on_accepted(self, record: Record) -> None:
-        """Schedule an expiry check for a newly accepted lease value."""
-        self.watch(record.key)
-
     def on_unloaded(self, key: str) -> None:
         """Forget the deadline of a lease that has left memory. It was released, so the deadline may be an hour away."""
         self._queued.pop(key, None)
@@ -65,7 +61,7 @@ class ExpiryTimers:
     def watch(self, key: str) -> None:
         """Schedule an expiry check for a lease, if its timer is running."""
         register = self._driver.acceptor.registers.get(key)
-        if register is not None and key.startswith(LEASE) and 0 < register.expires_ms < self._queued.get(key, NEVER):
+        if register is not None and 0 < register.expires_ms < self._queued.get(key, NEVER) and key.startswith(LEASE):
             self._push(key, register.expires_ms)
 
     def _push(self, key: str, at_ms: int) -> None:

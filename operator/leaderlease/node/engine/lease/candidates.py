@@ -200,7 +200,9 @@ class Candidates:
     def joined(self, candidate: QueuedCandidate) -> Candidates:
         """Return a new queue with ``candidate`` inserted after all candidates of better or equal rank."""
         group = self._replica_set(candidate)
-        sibling = self._entry(_REPLICA, group) if group is not None else None
+        if group is None:
+            return self._replace_entries((), (_Entry(candidate, self._tickets + 1),))
+        sibling = self._entry(_REPLICA, group)
         entry = _Entry(candidate, self._tickets + 1, age_ms=sibling.age_ms if sibling is not None else 0)
         return self._replace_entries((), (entry,))._with_updated_ages((candidate,))
 

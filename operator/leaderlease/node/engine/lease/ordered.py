@@ -42,9 +42,8 @@ def changed(runs: Runs, removed: Collection[Item], added: Collection[Item]) -> R
     Every item in ``removed`` must be present in ``runs``.
     """
     if len(runs) <= 1 or (len(removed) + len(added)) * REBUILD_SHARE > len(runs) * RUN_ITEMS:
-        gone = set(removed)
-        items = list(filterfalse(gone.__contains__, chain.from_iterable(runs)))
-        items += added
+        kept = filterfalse(set(removed).__contains__, chain.from_iterable(runs)) if runs else ()
+        items = [*kept, *added]
         items.sort()
         if len(items) <= RUN_ITEMS:
             return (tuple(items),) if items else ()

@@ -138,20 +138,20 @@ class ChosenValues:
             renewed_ms = None if last_renewal.renewed_ms == UNSEEN else last_renewal.renewed_ms
             self.ended(name, view.term, "expired", renewed_ms, is_late=True)
         self._on_recorded(name)
+        now_ms = self._now_ms()
         before = view.term
-        was_held = view.holder is not None and not view.ended
         view.ballot = ballot
         view.value = value
         if value.holder is None:
-            if was_held or value.term > before:
+            if (view.holder is not None and not view.ended) or value.term > before:
                 # A term has ended whose start this node missed.
                 is_missed = value.term > max(before, 1)
                 self._end(
                     name, view, term=value.term, kind=reason or "released", is_missed=is_missed, is_late=not reason
                 )
         elif value.term > before:
-            self._begin(name, view, value, reason)
-        view.recorded_at_ms = self._now_ms()
+            self._begin(name, view, value, reason, now_ms)
+        view.recorded_at_ms = now_ms
 
     def ended(self, name: str, term: int, kind: str, renewed_ms: int | None = None, *, is_late: bool = False) -> None:
         """Record the end of a lease term. ``kind`` is either ``released`` or ``expired``.
@@ -392,7 +392,8 @@ class ChosenValues:
         is_silent = UNSEEN < last_renewal.renewed_ms <= self.absence.left_ms
         return (is_due and is_silent) or last_renewal.is_overdue(is_corrected=correction is not None)
 
-    def _begin(self, name: str, view: View, value: Value, reason: str) -> None:
+    def _begin(self, name: str, view: View, value: Value, reason: str, now_ms: int) -> None:
+        parent, part = split_part(name)
         leaderless_ms: int | None = 0 if reason == "transferred" else None
         late_ms = 0
         if value.term in (view.term + 1, self.floor + 1):
@@ -400,7 +401,7 @@ class ChosenValues:
             if not reason and value.acquired_at_ms:
                 late_ms = max(0, self._wall_ms() - value.acquired_at_ms)
             if view.ended:
-                leaderless_ms = self._close_gap(name, view, late_ms)
+                leaderless_ms = self._close_gap(view, now_ms - late_ms, is_part=bool(part))
         else:
             # This node missed some terms, so watchers learn that they missed something, too.
             kind = "resync"
@@ -410,7 +411,11 @@ class ChosenValues:
         view.holder = value.holder
         view.ended = ""
         view.last_renewal = None
-        self._count_grant(name, reason)
+        if part:
+            self._stats.parts_granted[parent] += 1
+            self._stats.part_granted_ms[parent] = now_ms
+        else:
+            self._stats.leader_changes[reason or "acquired"] += 1
         self._emit(name, view, kind=kind, holder=value.holder, leaderless_ms=leaderless_ms, late_ms=late_ms)
 
     def _end(
@@ -448,23 +453,15 @@ class ChosenValues:
             silent_ms=now_ms - view.ended_at_ms if kind == "expired" and not is_late else None,
         )
 
-    def _count_grant(self, name: str, reason: str) -> None:
-        parent, part = split_part(name)
-        if part:
-            self._stats.parts_granted[parent] += 1
-            self._stats.part_granted_ms[parent] = self._now_ms()
-        else:
-            self._stats.leader_changes[reason or "acquired"] += 1
-
-    def _close_gap(self, name: str, view: View, late_ms: int) -> int | None:
-        """Count the time without a leader that ended ``late_ms`` ago. Return it if this node saw the last term end.
+    def _close_gap(self, view: View, until_ms: int, *, is_part: bool) -> int | None:
+        """Count the time without a leader that ended at ``until_ms``. Return it if this node saw the last term end.
 
         Otherwise it is an estimate if a renewal is known, and else only the part that this node has seen.
         """
-        gap_ms = max(0, self._now_ms() - late_ms - view.ended_at_ms)
+        gap_ms = max(0, until_ms - view.ended_at_ms)
         has_seen_end = view.history and view.history[-1].is_on_time
         # The time between two uses of a key or a seat is not a failover.
-        if not split_part(name)[1]:
+        if not is_part:
             self._stats.leaderless_ms += gap_ms
             if has_seen_end or (
                 view.ended == "expired" and view.last_renewal and view.last_renewal.renewed_ms != UNSEEN
@@ -482,12 +479,11 @@ class ChosenValues:
         late_ms: int = 0,
         silent_ms: int | None = None,
     ) -> None:
-        if view.history:
-            # All of a lease's transitions share one string.
-            name = view.history[0].name
+        history = view.history or ()
         transition = Transition(
             request=0,
-            name=name,
+            # All of a lease's transitions share one string.
+            name=history[0].name if history else name,
             kind=kind,
             term=view.term,
             holder=holder,
@@ -497,7 +493,7 @@ class ChosenValues:
             silent_ms=silent_ms,
         )
         # A tuple: there is one of these for every lease, and the garbage collector would visit each list.
-        view.history = (*(view.history or ())[1 - HISTORY_MAX :], transition)
+        view.history = (*history[1 - HISTORY_MAX :], transition)
         for watch in self._watches.of(name):
             watch.push(_addressed(transition, watch.request))
         if logger.isEnabledFor(logging.DEBUG):

@@ -60,6 +60,8 @@ class Watches:
 
     def of(self, name: str) -> list[Watch]:
         """Return the watches that match a lease name, either exactly or by prefix."""
+        if not self._watches:
+            return []
         found = list(self._watches.get((name, True), ()))
         for length in self._lengths:
             if length <= len(name) and not is_hidden(name, name[:length]):
