@@ -6,9 +6,8 @@ Sending slow calls to a second node would double the load, and cancelling the se
 
 - A slow call does not prove that its node is bad. So the session first sends a *check*: a keepalive that the node
   answers when a majority has answered it. One check serves all calls, and one is pending at a time.
-- A check is due when a call has waited for ``patience_ms``, and then every ``CHECK_PERIOD_MS``.
+- A check is due when a call has waited for the session's ``Patience``, and then every ``CHECK_PERIOD_MS``.
 - The session asks other nodes while a check is late, or its node reports an obstacle.
-- The patience is twice the time of recent keepalives. So a quorum that is slow as a whole gets fewer questions.
 - An answer that lacks a majority is held back while the session looks for a node that has one.
 """
 
@@ -18,10 +17,8 @@ from typing import Any, Final
 from leaderlease.base.net.reasons import NO_MAJORITY
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.core.keepalive import KeepAlives
+from leaderlease.client.core.patience import Patience
 
-PATIENCE_MIN_MS: Final = 100
-PATIENCE_MAX_MS: Final = 700
-"""How long a new call waits before a check, and how long that check may take."""
 CHECK_PERIOD_MS: Final = 1_000
 CHECK_LATE_MS: Final = 500
 """How often the node is checked for calls that keep waiting, such as queued candidates, and how long that may take."""
@@ -46,17 +43,31 @@ class Calls:
         self._keepalives = keepalives
         self.may_move = False
         self.obstacle = ""
-        self.patience_ms: float = PATIENCE_MIN_MS
+        self.patience = Patience()
         self.waiting: dict[Call, Instant | None] = {}
         self.held: dict[Call, Any] = {}
         self._unchecked: dict[Call, tuple[int, Instant]] = {}
         """The calls that no check has covered yet, oldest first, with the preceding sequence number and the time."""
+        self._unanswered: dict[Call, Instant] = {}
+        """The unchecked calls that have no answer yet, oldest first. Only these get the short patience."""
 
-    def disconnected(self) -> None:
+    def disconnected(self, now: Instant) -> None:
         """Forget what is known about the node."""
         self.may_move = False
         self.obstacle = ""
         self._unchecked.clear()
+        self._unanswered.clear()
+        self.patience.disconnected(now)
+
+    def sent(self, call: Call, now: Instant) -> None:
+        """Record that a call waits as in ``wait``, and that a healthy node would answer it at once."""
+        self.wait(call, now)
+        self._unanswered.setdefault(call, now)
+
+    def answered(self, call: Call, now: Instant) -> None:
+        """Record that the node has answered a call. The call still waits, until ``end``."""
+        if (since := self._unanswered.pop(call, None)) is not None:
+            self.patience.call_took(elapsed_ms(since, now), now)
 
     def wait(self, call: Call, now: Instant) -> None:
         """Record that a call waits from now on, until ``end``."""
@@ -76,6 +87,7 @@ class Calls:
             del self.waiting[call]
             self.held.pop(call, None)
             self._unchecked.pop(call, None)
+            self._unanswered.pop(call, None)
 
     def lacks_majority(self) -> None:
         """Record that the node has refused a call for lack of a majority."""
@@ -97,11 +109,7 @@ class Calls:
         """Return the milliseconds for which the answer to a call may still be held back."""
         return HOLD_MAX_MS - elapsed_ms(self.waiting[call] or now, now)
 
-    def measure(self, took_ms: float) -> None:
-        """Record how long the node took to answer a keepalive."""
-        self.patience_ms = min(PATIENCE_MAX_MS, max(PATIENCE_MIN_MS, 2 * took_ms, self.patience_ms / 2))
-
-    def take_checked(self, seq: int) -> list[Call]:
+    def take_checked(self, seq: int, now: Instant) -> list[Call]:
         """Return the calls that began to wait before message ``seq``, after which a majority has answered the node."""
         checked = []
         for call, (after, _) in self._unchecked.items():
@@ -110,6 +118,7 @@ class Calls:
             checked.append(call)
         for call in checked:
             del self._unchecked[call]
+            self.answered(call, now)
         return checked
 
     def hurry(self) -> None:
@@ -130,7 +139,10 @@ class Calls:
         if self.obstacle or not self._unchecked:
             return self._keepalives.retry_ms(CHECK_PERIOD_MS, now)
         _, since = next(iter(self._unchecked.values()))
-        return max(self.patience_ms - elapsed_ms(since, now), self._keepalives.retry_ms(0, now))
+        check_ms = self.patience.usual_ms - elapsed_ms(since, now)
+        if self._unanswered:
+            check_ms = min(check_ms, self._short_left_ms(now))
+        return max(check_ms, self._keepalives.retry_ms(0, now))
 
     def doubt_ms(self, now: Instant, *, timeout_ms: float, is_holder: bool) -> float:
         """Return the milliseconds until the session should look for a better node.
@@ -145,5 +157,12 @@ class Calls:
         since = self._keepalives.waiting_since
         if since is None or not self.waiting:
             return math.inf
-        late_ms = self.patience_ms if self._unchecked else max(self.patience_ms, min(CHECK_LATE_MS, timeout_ms))
-        return max(0.0, late_ms - elapsed_ms(since, now))
+        usual_ms, waited_ms = self.patience.usual_ms, elapsed_ms(since, now)
+        doubt_ms = (usual_ms if self._unchecked else max(usual_ms, min(CHECK_LATE_MS, timeout_ms))) - waited_ms
+        if self._unanswered:
+            # The keepalive may be older than the call. It then counts from the time at which a check was due.
+            doubt_ms = min(doubt_ms, self.patience.short_ms + max(-waited_ms, self._short_left_ms(now)))
+        return max(0.0, doubt_ms)
+
+    def _short_left_ms(self, now: Instant) -> float:
+        return self.patience.short_ms - elapsed_ms(next(iter(self._unanswered.values())), now)
