@@ -7,6 +7,7 @@ Sending slow calls to a second node would double the load, and cancelling the se
 - A slow call does not prove that its node is bad. So the session first sends a *check*: a keepalive that the node
   answers when a majority has answered it. One check serves all calls, and one is pending at a time.
 - A check is due when a call has waited for the session's ``Patience``, and then every ``CHECK_PERIOD_MS``.
+- A release that its node has confirmed waits longer, because the next grant or keepalive proves it, too (S9).
 - The session asks other nodes while a check is late, or its node reports an obstacle.
 - An answer that lacks a majority is held back while the session looks for a node that has one.
 """
@@ -22,6 +23,11 @@ from leaderlease.client.core.patience import Patience
 CHECK_PERIOD_MS: Final = 1_000
 CHECK_LATE_MS: Final = 500
 """How often the node is checked for calls that keep waiting, such as queued candidates, and how long that may take."""
+PROOF_WAIT_MS: Final = 500
+"""How long a confirmed release waits for a later answer of a majority before it causes a check.
+
+A check costs a round to all members. The wait matters only if the node has just lost its links to the others.
+"""
 HOLD_MAX_MS: Final = 1_000
 """How long after its first answer without a majority a call gets such an answer at the latest."""
 
@@ -50,6 +56,8 @@ class Calls:
         """The calls that no check has covered yet, oldest first, with the preceding sequence number and the time."""
         self._unanswered: dict[Call, Instant] = {}
         """The unchecked calls that have no answer yet, oldest first. Only these get the short patience."""
+        self._unproved: dict[Call, tuple[int, Instant]] = {}
+        """Like ``_unchecked``, for the releases that the node has confirmed."""
 
     def disconnected(self, now: Instant) -> None:
         """Forget what is known about the node."""
@@ -57,6 +65,7 @@ class Calls:
         self.obstacle = ""
         self._unchecked.clear()
         self._unanswered.clear()
+        self._unproved.clear()
         self.patience.disconnected(now)
 
     def sent(self, call: Call, now: Instant) -> None:
@@ -81,6 +90,11 @@ class Calls:
         self.end(call)
         self.waiting[call] = None
 
+    def await_proof(self, release: Call, now: Instant) -> None:
+        """Record that a release waits only for an answer of a majority from now on, until ``end``."""
+        self.keep(release)
+        self._unproved[release] = (self._keepalives.last, now)
+
     def end(self, call: Call) -> None:
         """Forget a call. Do nothing if it does not wait."""
         if call in self.waiting:
@@ -88,6 +102,7 @@ class Calls:
             self.held.pop(call, None)
             self._unchecked.pop(call, None)
             self._unanswered.pop(call, None)
+            self._unproved.pop(call, None)
 
     def lacks_majority(self) -> None:
         """Record that the node has refused a call for lack of a majority."""
@@ -112,18 +127,20 @@ class Calls:
     def take_checked(self, seq: int, now: Instant) -> list[Call]:
         """Return the calls that began to wait before message ``seq``, after which a majority has answered the node."""
         checked = []
-        for call, (after, _) in self._unchecked.items():
-            if after >= seq:
-                break
-            checked.append(call)
+        for calls in (self._unchecked, self._unproved):
+            for call, (after, _) in calls.items():
+                if after >= seq:
+                    break
+                checked.append(call)
         for call in checked:
-            del self._unchecked[call]
+            self._unchecked.pop(call, None)
+            self._unproved.pop(call, None)
             self.answered(call, now)
         return checked
 
     def hurry(self) -> None:
         """Check the node at once if a call waits for that."""
-        if self._unchecked and self.may_move:
+        if (self._unchecked or self._unproved) and self.may_move:
             self._keepalives.hurry()
 
     def due_ms(self, now: Instant) -> float:
@@ -136,10 +153,11 @@ class Calls:
         """Return the milliseconds until the next check is due, or infinity if none is needed."""
         if not (self.may_move and self.waiting):
             return math.inf
-        if self.obstacle or not self._unchecked:
+        if self.obstacle or not (self._unchecked or self._unproved):
             return self._keepalives.retry_ms(CHECK_PERIOD_MS, now)
-        _, since = next(iter(self._unchecked.values()))
-        check_ms = self.patience.usual_ms - elapsed_ms(since, now)
+        check_ms = min(
+            _left_ms(self._unchecked, self.patience.usual_ms, now), _left_ms(self._unproved, PROOF_WAIT_MS, now)
+        )
         if self._unanswered:
             check_ms = min(check_ms, self._short_left_ms(now))
         return max(check_ms, self._keepalives.retry_ms(0, now))
@@ -158,7 +176,8 @@ class Calls:
         if since is None or not self.waiting:
             return math.inf
         usual_ms, waited_ms = self.patience.usual_ms, elapsed_ms(since, now)
-        doubt_ms = (usual_ms if self._unchecked else max(usual_ms, min(CHECK_LATE_MS, timeout_ms))) - waited_ms
+        is_new = self._unchecked or self._unproved
+        doubt_ms = (usual_ms if is_new else max(usual_ms, min(CHECK_LATE_MS, timeout_ms))) - waited_ms
         if self._unanswered:
             # The keepalive may be older than the call. It then counts from the time at which a check was due.
             doubt_ms = min(doubt_ms, self.patience.short_ms + max(-waited_ms, self._short_left_ms(now)))
@@ -166,3 +185,8 @@ class Calls:
 
     def _short_left_ms(self, now: Instant) -> float:
         return self.patience.short_ms - elapsed_ms(next(iter(self._unanswered.values())), now)
+
+
+def _left_ms(calls: dict[Call, tuple[int, Instant]], wait_ms: float, now: Instant) -> float:
+    """Return the milliseconds until the oldest call has waited for ``wait_ms``, or infinity if there is none."""
+    return wait_ms - elapsed_ms(next(iter(calls.values()))[1], now) if calls else math.inf
