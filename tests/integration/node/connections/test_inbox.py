@@ -116,6 +116,19 @@ async def test_s10_keepalive_skips_the_request_queue_unless_a_cancellation_is_qu
     assert served.handled[-4:] == [FLOOD[-1], *later]
 
 
+async def test_s10_keepalive_skips_the_queue_again_only_after_the_last_cancellation_is_handled() -> None:
+    served = Served()
+    client, cancel = served.client(), wire.CancelRequest(1, True)
+    client.read(cancel, *FLOOD, cancel)
+    client.read(wire.KeepAlive(1))
+    await served.handles(len(FLOOD) + 3)
+    assert served.handled == [cancel, *FLOOD, cancel, wire.KeepAlive(1)]
+    client.read(*FLOOD)
+    client.read(wire.KeepAlive(2))
+    await served.handles(2 * len(FLOOD) + 4)
+    assert served.handled[-1] == FLOOD[-1]
+
+
 async def test_s11_request_to_resume_leases_is_handled_before_queued_requests() -> None:
     served, resume = Served(), wire.ResumeRequest(1, ((NAME, ALICE.nonce, 1),))
     served.client().read(*FLOOD, wire.CancelRequest(1, True), resume)

@@ -81,6 +81,18 @@ def test_node_that_has_missed_the_grant_waits_for_the_successor() -> None:
     assert (len(bob.got(Granted)), charlie.got(Granted)) == (1, [])
 
 
+def test_candidate_that_arrives_at_the_holders_node_after_the_release_waits_for_the_successor() -> None:
+    cluster = Cluster()
+    holding(cluster).release(ALICE, successor="bob")
+    cluster.run(10)
+    charlie = cluster[1].client("charlie")
+    charlie.acquire(CHARLIE)
+    cluster.run(SUCCESSOR_GRACE_MS // 2)
+    assert charlie.got(Granted) == []
+    cluster.run(SUCCESSOR_GRACE_MS)
+    assert len(charlie.got(Granted)) == 1
+
+
 def _run_with_delays(cluster: Cluster, chance: random.Random) -> None:
     """Run for as long as the others wait. Each message has a random delay, and each link keeps its order."""
     arrivals_ms: dict[tuple[str, str], int] = {}
