@@ -12,7 +12,7 @@ from simulation.sets.new_seeds import events_of_new_seeds
 from simulation.sets.starved import run_seed
 from support.checkers.history import Violation
 
-SEEDS = (8, 10)
+SEEDS = (8, 9)
 NEW_SEEDS = 100
 FEW = 20
 EVENTS = {"contest won", "waiter timed out", "other node asked"}
