@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from queue import Empty, SimpleQueue
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, final
 
 from leaderlease.base.background.threads import name_thread
 from leaderlease.errors import StorageError
@@ -55,6 +55,7 @@ FSYNCS_MAX: Final = 4096
 logger = logging.getLogger("leaderlease.storage")
 
 
+@final
 class Removal(NamedTuple):
     """A queued request to delete records, optionally storing a configuration in the same transaction."""
 
