@@ -21,6 +21,7 @@ from leaderlease.diagnosis.explanation import Candidate, Explanation, Job, Leade
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
 from leaderlease.diagnosis.jobs import RUNNING, between_runs, job_of, job_summary, trouble_of, troubled, while_running
 from leaderlease.diagnosis.locked_out import with_refused_clients
+from leaderlease.diagnosis.network import network_notes
 from leaderlease.diagnosis.quorum import quorum_cause
 from leaderlease.diagnosis.refusals import relayed_causes
 from leaderlease.diagnosis.seal import (
@@ -101,7 +102,13 @@ def explain(facts: Facts) -> Explanation:
         term=term,
         candidates=tuple(Candidate(name, one.reason, one.message) for name, one in candidates),
         transitions=without_api_server_time(facts, terms),
-        notes=(*facts.notes, *refusals, *_endpoint_notes(facts, cause), *endpoints.gate_notes(facts, cause)),
+        notes=(
+            *facts.notes,
+            *refusals,
+            *_endpoint_notes(facts, cause),
+            *endpoints.gate_notes(facts, cause),
+            *network_notes(facts),
+        ),
         job=job,
         jobs=facts.jobs,
     )
