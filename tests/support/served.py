@@ -83,7 +83,8 @@ class Process(Ports):
         self.do(partial(self._served.reply, self._member, member, message))
 
     def _write(self, flush: Callable[[], None]) -> None:
-        self.call_later(self._served.write_ms, lambda: self._flushes.append(flush) if self.is_stalled else flush())
+        delay_ms = self._served.write_delay_ms()
+        self.call_later(delay_ms, lambda: self._flushes.append(flush) if self.is_stalled else flush())
 
 
 class Link:
@@ -126,7 +127,8 @@ class Wire(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self.requests += self._requests.feed(data)
         self.client = self.requests[0].name
-        self._to_node(lambda: None if self._is_closing else self._connection.data_received(data))
+        if not self._cluster.is_mute(self):
+            self._to_node(lambda: None if self._is_closing else self._connection.data_received(data))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._to_node(self._end)
@@ -179,9 +181,10 @@ class ServedCluster(Cluster):
         wires: All connections that clients have opened.
         before_answer: Called before a message leaves for a client.
         after_request: Called with the sender and the message when a request has left for a peer.
+        is_mute: Whether what a client sends over a connection is lost.
     """
 
-    def __init__(self, time: VirtualTime) -> None:
+    def __init__(self, time: VirtualTime, **options: int) -> None:
         self._time = time
         self._loop = asyncio.get_running_loop()
         self._planned: tuple[float, asyncio.TimerHandle] | None = None
@@ -191,13 +194,14 @@ class ServedCluster(Cluster):
         self.wires: list[Wire] = []
         self.before_answer: Callable[[Wire, Any], None] = lambda wire, message: None
         self.after_request: Callable[[str, Any], None] = lambda source, message: None
+        self.is_mute: Callable[[Wire], bool] = lambda wire: False
         self._clients: list[leaderlease.Client] = []
         self._links: dict[tuple[str, str], Link] = {}
         self._learners: list[Member] = []
         self._blocks: Callable[[str, str, str], bool] = lambda opener, source, target: False
         self._endpoints = Endpoints(())
         self.delay(1)
-        super().__init__()
+        super().__init__(**options)
 
     async def listen(self) -> None:
         """Open the client ports and the balancer's, and wait until the members are connected."""
@@ -239,6 +243,10 @@ class ServedCluster(Cluster):
         """Set how long every message takes."""
         self.delay_ms = delay_ms
         self._time.connect_s = 2 * delay_ms / 1000
+
+    def write_delay_ms(self) -> float:
+        """Return how long the next write to a disk takes."""
+        return self.write_ms
 
     def crash(self, member: int | str) -> None:
         """Kill a node. Its machine resets its connections, and refuses new ones."""

@@ -24,6 +24,7 @@ class Weather:
         spike: The fraction of writes that are delayed by up to ``spike_ms``.
         loss: The fraction of datagrams that are lost. For streams, this and ``doubled`` are 0.
         cut: The fraction of stream writes that arrive in two pieces.
+        far_ms: What the distance between two nodes adds to each delay, give or take a quarter.
     """
 
     latency_ms: float = 1.0
@@ -33,6 +34,7 @@ class Weather:
     loss: float = 0.0
     doubled: float = 0.0
     cut: float = 0.0
+    far_ms: float = 0.0
 
 
 class End:
@@ -121,6 +123,7 @@ class Network:
         self.hosts_down: set[str] = set()
         self.blocked: Counter[tuple[str, str]] = Counter()
         self.slow: dict[tuple[str, str], float] = {}
+        self.far_hosts: set[str] = set()
         self.noise = 0.0
         """Share of writes in which a bit flips."""
         self.on_write: Callable[[End, bytes], None] | None = None
@@ -133,6 +136,8 @@ class Network:
         """Return a random delay for one write from ``source`` to ``target``."""
         chance, weather = self.engine.random.random, self.weather
         delay = weather.latency_ms * (0.5 + 2.5 * chance() ** 3)
+        if weather.far_ms and {source, target} <= self.far_hosts:
+            delay += weather.far_ms * (0.75 + chance() / 2)
         if weather.spike and chance() < weather.spike:
             delay += chance() * weather.spike_ms
         if self.slow and (times := self.slow.get((source, target))) is not None:

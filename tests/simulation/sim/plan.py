@@ -94,6 +94,10 @@ AMBUSH_EVERY = 20
 CALLS_FROM = 500
 CALLS_DIGIT = 7
 """From that seed on, the seeds that end in this digit have few faults and many calls."""
+SLOW_FROM = 500
+SLOW_EVERY = 20
+SLOW_REST = 14
+"""From that seed on, one of every so many has nodes that are far apart, and may have slow disks."""
 DURATIONS_MS = (100, 150, 300, 300, 500, 1_000, 1_000, 2_000, 3_000)
 
 
@@ -220,7 +224,7 @@ class Plan:
             f"{self.nodes} nodes, {self.clients} clients, {len(self.leases)} leases ({leases}), "
             f"{'uncontended, ' if self.is_uncontended else ''}{'ambushes, ' if self.has_ambushes else ''}"
             f"{self.active_ms / 1000:.0f} s, {'datagrams' if weather.is_datagram else 'streams'} "
-            f"{weather.latency_ms:g} ms, fsync {self.fsync_ms:g} ms, rho {self.rho_ppm} ppm, "
+            f"{weather.latency_ms + weather.far_ms:g} ms, fsync {self.fsync_ms:g} ms, rho {self.rho_ppm} ppm, "
             f"a fault every {self.fault_every_ms:.0f} ms of: {' '.join(self.faults) or 'none'}, "
             f"besides: {' '.join(self.deeds + self.changes) or 'nothing'}"
             f"{f', {self.shelving}' if self.shelving else ''}"
@@ -380,6 +384,22 @@ def _add_calls(plan: Plan, cut: Cut) -> None:
     plan.active_ms, plan.fault_every_ms, plan.hold_ms = 10_000.0, 1_500.0, 1_000.0
 
 
+def _add_slowness(plan: Plan, cut: Cut) -> None:
+    """Put the nodes far apart, with the shortest leases that the manual allows for that, and with few faults."""
+    draw = random.Random(f"slow plan {plan.seed}")
+    far_ms = draw.choice([40, 150, 400])
+    plan.weather = Weather(latency_ms=1.0, cut=plan.weather.cut, far_ms=far_ms)
+    plan.fsync_ms = draw.choice([2.0, 200.0, 600.0])
+    duration_ms = max(1_000, 10 * 2 * far_ms)
+    plan.leases = [Lease("sim/l0", duration_ms), Lease("sim/l1", draw.choice([None, 2 * duration_ms]))]
+    plan.is_uncontended = False
+    plan.deeds = tuple(deed for deed in plan.deeds if deed in CALLS)
+    plan.nodes, plan.changes, plan.spare = min(plan.nodes, 5), (), 0
+    plan.drawn = tuple(draw.sample(("cut_link", "kill", "kill_client", "pause_node", "reset"), 2))
+    plan.faults = tuple(fault for fault in plan.drawn if fault not in cut.without)
+    plan.active_ms, plan.fault_every_ms, plan.hold_ms = 10_000.0 + 4 * duration_ms, 2.0 * duration_ms, duration_ms / 2
+
+
 def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) -> Plan:
     """Generate the plan for a seed and apply ``cut`` to it."""
     draw = random.Random(f"plan {seed}")
@@ -431,6 +451,8 @@ def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) ->
         _add_ambushes(plan, cut)
     if seed >= CALLS_FROM and seed % 10 == CALLS_DIGIT:
         _add_calls(plan, cut)
+    if seed >= SLOW_FROM and seed % SLOW_EVERY == SLOW_REST:
+        _add_slowness(plan, cut)
     if plan.is_declared:
         plan.auto_declare = draw.random() < 0.5
     if cut.active_ms is not None:

@@ -10,7 +10,7 @@ from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.campaigns import Campaigns
 from leaderlease.client.core.release_retries import ReleaseRetries
 from leaderlease.node.engine.grants.releases import Releases
-from leaderlease.node.engine.lease import releases
+from leaderlease.node.engine.lease import attempts, releases
 from leaderlease.node.engine.requests.queries import Queries
 from leaderlease.node.engine.views.chosen import ChosenValues
 from leaderlease.paxos.proposer import Attempt
@@ -55,6 +55,9 @@ REMOVALS = {
     "a release ends any term of its nonce": [
         Edit(Campaigns, "release", "term=campaign.term_to_release", "term=0"),
         Edit(releases, "start_vacating", "term=release.term", "term=0"),
+    ],
+    "an outbid candidate waits for no round trip": [
+        Edit(attempts, "back_off", "0 if is_holder else step.context.majority_trip_ms", "0"),
     ],
     "a released term continues": [
         Edit(Attempt, "_decide", "self._is_released(decision.value)", "False"),

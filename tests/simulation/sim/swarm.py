@@ -276,6 +276,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--vacancies", action="store_true", help="run only the seeds whose vacant leases leave memory")
     parser.add_argument("--ambushes", action="store_true", help="run only the seeds whose faults wait for steps")
     parser.add_argument("--calls", action="store_true", help="run only the seeds with few faults and many calls")
+    parser.add_argument("--slow", action="store_true", help="run only the seeds whose nodes are far apart")
     parser.add_argument("--digests", action="store_true", help="print the digest of every run")
     parser.add_argument("--workers", type=int, default=0, help="processes; default: one a core")
     options = parser.parse_args(arguments)
@@ -299,6 +300,7 @@ def main(arguments: list[str] | None = None) -> int:
     wanted = (seed for seed in wanted if not options.vacancies or make_plan(seed).shelving)
     wanted = (seed for seed in wanted if not options.ambushes or make_plan(seed).has_ambushes)
     wanted = (seed for seed in wanted if not options.calls or make_plan(seed).has_calls)
+    wanted = (seed for seed in wanted if not options.slow or make_plan(seed).weather.far_ms)
     for result in run_all(wanted, until, options.workers):
         tally.add(result)
         if options.digests:

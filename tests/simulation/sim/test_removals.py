@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from simulation.sets import world as sets
-from simulation.sim.plan import CALLS_DIGIT, CALLS_FROM
+from simulation.sim.plan import CALLS_DIGIT, CALLS_FROM, SLOW_EVERY, SLOW_FROM, SLOW_REST
 from simulation.sim.removals import REMOVALS, bring_back
 from simulation.sim.swarm import run_seed
 from support.checkers.history import Violation
@@ -18,6 +18,11 @@ SEEDS_MAX = 200
 def calls(number: int) -> str:
     """Return the violation in one of the simulator's seeds with many calls."""
     return run_seed(CALLS_FROM + CALLS_DIGIT + 10 * number).violation
+
+
+def slow(number: int) -> str:
+    """Return the violation in one of the simulator's seeds whose nodes are far apart."""
+    return run_seed(SLOW_FROM + SLOW_REST + SLOW_EVERY * number).violation
 
 
 def keys(number: int) -> str:
@@ -36,6 +41,7 @@ def keys(number: int) -> str:
         [
             ("verify says no while members disagree", calls, "answer"),
             ("a view keeps a holder that was never chosen", calls, "view"),
+            ("an outbid candidate waits for no round trip", slow, "election"),
             ("a try without a majority releases nothing", keys, "stranded"),
             ("a waiter that times out only cancels", keys, "stranded"),
             ("a request stays at the node that its client has left", keys, "stranded"),

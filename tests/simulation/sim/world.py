@@ -2,7 +2,7 @@
 
 A run has two phases, as in VOPR and Paxos Made Live. The first checks safety under all faults of the plan. Then the
 faults stop, and every requested lease must be held again within ``PROGRESS_MS`` plus its own duration, and
-every member must get the values that it has missed.
+every member must get the values that it has missed. The distance between nodes is no fault, and never ends.
 """
 
 import logging
@@ -31,6 +31,7 @@ from simulation.sim.convergence import Writes, check_convergence
 from simulation.sim.deeds import Deeds
 from simulation.sim.disk import Rows
 from simulation.sim.durability import durable_terms
+from simulation.sim.elections import check_elections
 from simulation.sim.engine import Clock, Engine
 from simulation.sim.epochs import EpochChecker
 from simulation.sim.faults import Faults
@@ -99,6 +100,7 @@ class World:
         self.chronicle = chronicle = Chronicle(self)
         self.platters = {name: WatchedPlatter(chronicle, name, plan.fsync_ms) for name in plan.node_names}
         self.network = network = Network(self.engine, plan.weather, self.counts)
+        network.far_hosts = set(plan.node_names)
         network.on_delay, network.on_blocked, network.on_broken = chronicle.delayed, chronicle.blocked, chronicle.broken
         self.referee = Referee(self)
         self.invariant = InvariantChecker(self)
@@ -169,7 +171,7 @@ class World:
             self.start_node(name)
         self.operator = self._operator()
         self.declare_all()
-        engine.run(500.0 + 20 * plan.weather.latency_ms)
+        engine.run(500.0 + 20 * (plan.weather.latency_ms + plan.weather.far_ms))
         for name in plan.client_names:
             self.start_client(name)
         self._plan_reads()
@@ -187,6 +189,8 @@ class World:
         check_convergence(self)
         self._check(healed_ms)
         check_settling(self)
+        if plan.weather.far_ms:
+            check_elections(self)
 
     def _end_changes(self, until_ms: float) -> None:
         """Wait for the last membership change to complete, so that progress is checked with the final members."""
@@ -257,7 +261,7 @@ class World:
         weather.latency_ms = min(weather.latency_ms, shortest_ms / HEALED_LATENCY_SHARE)
         self.network.hosts_down.clear()
         for platter in self.platters.values():
-            platter.fsync_ms = min(platter.fsync_ms, 2.0)
+            platter.fsync_ms = self.plan.fsync_ms if weather.far_ms else min(platter.fsync_ms, 2.0)
             platter.stalled_until = 0.0
             platter.is_full = platter.fails_next_start = False
         for name in sorted(self.lost_disks):

@@ -15,6 +15,7 @@ from simulation.mutants.subjects import (
     recovery,
     sets_at_nodes,
     sidecar_shards,
+    slow_networks,
     write_gate,
 )
 
@@ -36,6 +37,7 @@ MUTANTS = tuple(
         sidecar_shards,
         write_gate,
         jobs,
+        slow_networks,
     )
     for mutant in subject.MUTANTS
 )

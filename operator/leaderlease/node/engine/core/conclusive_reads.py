@@ -13,12 +13,14 @@ from leaderlease.paxos.messages import Accept
 from leaderlease.paxos.proposer import Vacate, Write
 
 CHOSEN_MAX_MS: Final = 3_000
+CHOSEN_TRIPS_MAX: Final = 12
 """How long a declaration is read again while the members disagree."""
 PAUSE_MAX_MS: Final = 50
 """The maximum random delay before a declaration is read again."""
 COMPLETE: Final = Write(b"", after=-1)
 """No register has this generation, so the ballot writes nothing new and only completes the value that it finds."""
 LEASE_MAX_MS: Final = 500
+LEASE_TRIPS_MAX: Final = 6
 """How long a lease is read again while the members disagree."""
 LEASE_PAUSE_MS: Final = 20
 """The delay before a lease is read again."""
@@ -47,20 +49,20 @@ def read_chosen(driver: Driver, reads: Reads, key: str, on_read: OnRead) -> None
     their writer may have failed. A ballot then completes the value, unless this node already runs one for the register.
     """
     ports = driver.ports
-    until_ms = ports.now_ms() + CHOSEN_MAX_MS
-    has_waited = False
+    until_ms = ports.now_ms() + driver.trips.for_majority(CHOSEN_MAX_MS, trips=CHOSEN_TRIPS_MAX)
+    pauses = 0
 
     def on_reading(reading: Reading) -> None:
-        nonlocal has_waited
+        nonlocal pauses
         is_last = reading.state is ReadState.UNAVAILABLE or ports.now_ms() >= until_ms or driver.is_stopped
         if is_last or is_final(driver, reading):
             on_read(reading)
             return
-        if (has_waited or reading.state is ReadState.CHOSEN) and key not in driver.attempts:
+        if (pauses or reading.state is ReadState.CHOSEN) and key not in driver.attempts:
             # The next read shows the result. A write at this node may discard the ballot.
             driver.start(key, "", COMPLETE, lambda attempt: None)
-        has_waited = True
-        ports.call_later(1 + ports.random() * PAUSE_MAX_MS, lambda: reads.read(key, on_reading))
+        driver.retry_later(lambda: reads.read(key, on_reading), failures=pauses, within_ms=PAUSE_MAX_MS)
+        pauses += 1
 
     reads.read(key, on_reading)
 
@@ -82,8 +84,8 @@ def read_lease(driver: Driver, reads: Reads, key: str, on_read: OnRead, is_enoug
     permanent lock gets a ballot: if it is of an earlier epoch, or if that Accept has not helped.
     """
     ports = driver.ports
-    until_ms = ports.now_ms() + LEASE_MAX_MS
-    ballot_ms = ports.now_ms() + END_AFTER_MS
+    until_ms = ports.now_ms() + driver.trips.for_majority(LEASE_MAX_MS, trips=LEASE_TRIPS_MAX)
+    ballot_ms = ports.now_ms() + driver.trips.for_majority(END_AFTER_MS, trips=2)
     has_waited = False
     informed: set[str] = set()
 

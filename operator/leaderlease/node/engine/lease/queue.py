@@ -28,6 +28,7 @@ from leaderlease.node.engine.lease.step import (
 from leaderlease.paxos.messages import CandidateInfo
 
 DEFER_MS: Final = 500
+DEFER_TRIPS: Final = 4
 """How long a node waits for a higher-ranked candidate at another node to acquire a vacant lease."""
 
 
@@ -135,6 +136,9 @@ def serve(step: Step, candidate: QueuedCandidate, hints: Hints) -> None:
         pause_queue(step, Pause.BACKOFF, BACKOFF_MAX_MS)
     elif is_guarded or ((context.preference or candidate.info.is_unready) and candidate.nonce != lease.pinned):
         start_read(step, is_complete=not is_guarded)
+    elif lease.has_met_guard:
+        # S6: a ballot could not pass that grant, and would outbid the one that completes it. A read disturbs nobody.
+        start_read(step, is_complete=False)
     else:
         attempts.start_attempt(step, candidate)
 
@@ -185,13 +189,17 @@ def on_read_finished(step: Step, event: events.ReadFinished) -> None:
         if lease.yielded_term != term and _is_outranked(step, candidate, event.elsewhere):
             # Yield only once in each term, in case the better candidate never takes the lease.
             lease.yielded_term = term
-            pause_queue(step, Pause.YIELDING, DEFER_MS)
+            pause_queue(step, Pause.YIELDING, max(DEFER_MS, DEFER_TRIPS * step.context.slowest_trip_ms))
         else:
             lease.pause = None
             attempts.start_attempt(step, candidate)
     else:
         attempts.deny_non_waiting(step, event.value, event.remaining_ms)
-        attempts.pause_while_held(step, event.remaining_ms)
+        if lease.has_met_guard:
+            # A member that has not answered may end the wait, and nobody would announce that.
+            attempts.back_off(step)
+        else:
+            attempts.pause_while_held(step, event.remaining_ms)
 
 
 def _is_outranked(step: Step, candidate: QueuedCandidate, elsewhere: tuple[CandidateInfo, ...]) -> bool:

@@ -7,6 +7,7 @@
   and nothing is renewed until they have all been read.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, Protocol
@@ -79,7 +80,7 @@ class _Followed:
         self.completion = Completion(driver, comparisons, member, self.copy)
         self.request = self.asked_ms = self.awaited_epoch = 0
         self.has_moved = False
-        self.ended_ms = -CLOSE_MS
+        self.ended_ms = -math.inf
         self.ended_request = 0
         self.is_compared = False
         self.timer: Timer | None = None
@@ -154,9 +155,9 @@ class Copying:
         return most.copy.count(self._driver.acceptor, is_complete=most.is_compared), most.copy.registers
 
     def is_close(self) -> bool:
-        """Return whether this node was fully caught up with a majority within the last ``CLOSE_MS``."""
+        """Return whether this node was fully caught up with a majority a moment ago."""
         driver = self._driver
-        since_ms = driver.ports.now_ms() - CLOSE_MS
+        since_ms = driver.ports.now_ms() - driver.trips.for_all(CLOSE_MS, trips=3)
         close = {member for member, one in self._followed.items() if one.ended_ms >= since_ms}
         return self._node.known.quorum().is_met(close if self._node.is_learner else close | {driver.member})
 
@@ -200,7 +201,7 @@ class Copying:
         followed.request = self._request
         followed.asked_ms = driver.ports.now_ms()
         followed.has_moved = False
-        self._again_in(member, followed, PAGE_TIMEOUT_MS)
+        self._again_in(member, followed, driver.trips.for_one(member, PAGE_TIMEOUT_MS, trips=4))
         if member in driver.reachable:
             epoch = followed.awaited_epoch = self._node.known.epoch if self._node.is_behind else 0
             driver.send(member, followed.copy.request(self._request, epoch, wants_sums=followed.completion.wants_sums))

@@ -20,6 +20,7 @@ from leaderlease.paxos.register import LEASE
 from leaderlease.wire.session import Transition
 
 CATCH_UP_MAX_MS: Final = 1_500
+CATCH_UP_TRIPS_MAX: Final = 8
 """The longest wait of a list while a majority answers, and of a watch in any case."""
 RETRY_MS: Final = 100
 """The pause before a watch that is held back asks the members again."""
@@ -71,11 +72,12 @@ class Freshness:
 
         def on_late() -> None:
             if not is_over and (self._catchup.has_answered(number) or driver.is_moving()):
-                driver.ports.call_later(CATCH_UP_MAX_MS - READ_MAX_MS, partial(end, False))
+                driver.ports.call_later(self._longest_ms() - answer_ms, partial(end, False))
             else:
                 end(False)
 
-        driver.ports.call_later(READ_MAX_MS, on_late)
+        answer_ms = driver.trips.for_majority(READ_MAX_MS, trips=3)
+        driver.ports.call_later(answer_ms, on_late)
         number = self._fetching[on_fetched] = self._catchup.fetch()
         if self._catchup.has_fetched(number):
             # This node is the only member.
@@ -132,10 +134,13 @@ class Freshness:
             if is_held_back():
                 self.check(watch, on_checked)
 
-        timer = driver.ports.call_later(CATCH_UP_MAX_MS, partial(begin, False))
+        timer = driver.ports.call_later(self._longest_ms(), partial(begin, False))
         watch.push = keep
         chosen.subscribe(watch, since)
         ask()
+
+    def _longest_ms(self) -> float:
+        return self._driver.trips.for_majority(CATCH_UP_MAX_MS, trips=CATCH_UP_TRIPS_MAX)
 
 
 def _in_turn(call: Callable[[], None]) -> Job:

@@ -76,7 +76,7 @@ def test_ballot_timeout_scales_with_slowest_round_trip() -> None:
     cluster.holds = of_kind(Pong, source="3")
     cluster[1].ping()
     deliver_held(cluster, 300)
-    assert cluster[1].driver.round_trip_ms == {"2": 0, "3": 300}
+    assert cluster[1].driver.trips.of == {"2": 0, "3": 300}
     assert cluster[1].driver.stats.peer("3").round_trip_seconds.sum_s == 0.3
     assert _timeout_ms(cluster) == ROUND_TRIPS_MAX * 300
 

@@ -15,6 +15,7 @@ from leaderlease.node.engine.lease.effects import (
     FailRequest,
     StartBallot,
     StartConfirmation,
+    StartRead,
     StopTimers,
     UpdateTenure,
 )
@@ -23,8 +24,10 @@ from leaderlease.node.engine.lease.events import (
     BallotFinished,
     ConfirmationFinished,
     Event,
+    ReadFinished,
     Rejections,
     SessionClosed,
+    WakeTimerFired,
 )
 from leaderlease.node.engine.lease.state import (
     Acquiring,
@@ -52,6 +55,7 @@ from support.steps import (
     HELD,
     LOCKED,
     NOTHING,
+    NOW,
     OLDER,
     POLLER,
     SEQ,
@@ -256,3 +260,20 @@ def test_newly_granted_lock_is_revoked_if_the_client_has_already_disconnected() 
 def test_holder_keeps_its_lease_when_a_cancelled_duplicate_request_wins_a_ballot() -> None:
     before = lease(attempt=Acquiring(replace(ALICE, session=7), Cancel.FINAL), tenure=tenure(HELD, OLDER))
     assert on(before, WON) == gives(ANNOUNCE, UpdateTenure(tenure()), attempt=None, tenure=tenure())
+
+
+@pytest.mark.parametrize(("who", "delay_ms"), [(BOB, 1 + 800 + 800 / 2), (MOVED, FIRST_PAUSE_MS)])
+def test_s6_outbid_candidate_waits_for_a_round_trip_but_a_holder_does_not(who: Any, delay_ms: float) -> None:
+    result = on(lease(who, attempt=Acquiring(who)), BallotFinished(Outcome.PREEMPTED, BALLOT), majority_trip_ms=800)
+    assert result == waits(Pause.BACKOFF, delay_ms, attempt=None, failures=1)
+
+
+@pytest.mark.parametrize("outcome", [Outcome.PREEMPTED, None])
+def test_s6_rival_of_a_half_written_grant_only_reads_until_a_majority_is_free(outcome: Outcome | None) -> None:
+    state, _ = stepped(lease(BOB, attempt=Acquiring(BOB)), BallotFinished(outcome, BALLOT, seen=HELD, was_guarded=True))
+    for found in (ReadFinished(True, HELD, remaining_ms=900), ReadFinished(True, HELD, is_vacant=True)):
+        assert (state.pause, state.check_ms < NOW + BACKOFF_MAX_MS) == (Pause.BACKOFF, True)
+        state, effects = stepped(state, WakeTimerFired(state.check_ms))
+        assert effects == [StartRead(is_complete=False)]
+        state, effects = stepped(state, found)
+    assert (effects, state.has_met_guard) == ([start(BOB)], False)
