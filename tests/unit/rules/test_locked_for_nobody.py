@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.exchange import UNSEEN_RELEASES_MAX
 from leaderlease.client.core.release_retries import PAUSE_FIRST_MS
 from leaderlease.node.engine.lease.events import LeaseExpired, ReleaseQueued
@@ -139,6 +139,29 @@ def test_s17_call_does_not_wait_for_a_further_release_that_is_held_back() -> Non
     assert name not in {one.name for one in under_way}
     world.core.campaigns.start(name, CAROL, LONG_MS, False, world.now)
     assert [one.name for one in world.sent(wire.AcquireRequest)] == [name]
+
+
+def test_s5_try_is_not_denied_for_a_nonce_whose_release_its_client_holds_back() -> None:
+    world, _ = move_with_backlog()
+    name = f"shop/{2 * UNSEEN_RELEASES_MAX}"
+    campaign = world.core.campaigns.start(name, CAROL, LONG_MS, False, world.now)
+    (first,) = world.sent(wire.AcquireRequest)
+    (own,) = session.of(world.hear(wire.Denied(first.request, name, DAVE, 1, LONG_MS)), wire.ReleaseRequest)
+    assert (own.name, campaign.phase) == (name, Phase.WANTED)
+    (second,) = session.of(world.hear(wire.Failed(own.request, "not_holder", "")), wire.AcquireRequest)
+    world.hear(wire.Denied(second.request, name, DAVE, 1, LONG_MS))
+    assert campaign.phase is Phase.ENDED
+
+
+def test_s5_many_released_nonces_leave_room_for_one_that_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("leaderlease.client.core.campaigns.RELEASED_MAX", 0)
+    world = session.World()
+    held, wanted = world.hold(LONG_MS), world.ask(holder=BOB)[0]
+    world.cut()
+    world.connect()
+    world.core.campaigns.release(held, "", world.now)
+    world.core.campaigns.abandon(wanted, world.now)
+    assert [one.holder.nonce in world.core.exchange.release_retries for one in (held, wanted)] == [False, True]
 
 
 def outbid_tombstone(cluster: Cluster) -> None:

@@ -17,6 +17,8 @@ PAUSE_LAST_MS: Final = 32_000
 """The pauses between the releases double from the first to the last, which is about a minute in all."""
 LEFTOVERS_MAX: Final = 4_096
 """Maximum number of nonces that are released again. Further ones get only their first release."""
+RELEASED_MAX: Final = LEFTOVERS_MAX // 2
+"""The limit for a nonce that its holder has released. Many such nonces leave room for those that were given up."""
 
 
 class ReleaseRetries:
@@ -30,9 +32,9 @@ class ReleaseRetries:
     def __contains__(self, nonce: str) -> bool:
         return nonce in self._pending
 
-    def add(self, name: str, nonce: str, now: Instant) -> None:
-        """Schedule the releases of a nonce, unless they are scheduled already."""
-        if nonce not in self._pending and len(self._pending) < LEFTOVERS_MAX:
+    def add(self, name: str, nonce: str, now: Instant, *, limit: int = LEFTOVERS_MAX) -> None:
+        """Schedule the releases of a nonce, unless they are scheduled already, or those of ``limit`` others are."""
+        if nonce not in self._pending and len(self._pending) < limit:
             self._pause(name, nonce, PAUSE_FIRST_MS, now)
 
     def due_ms(self, now: Instant) -> float:
