@@ -28,7 +28,7 @@ from leaderlease.node.engine.lease.step import (
 from leaderlease.paxos.messages import CandidateInfo
 
 DEFER_MS: Final = 500
-DEFER_TRIPS: Final = 4
+DEFER_TRIPS: Final = 2.5
 """How long a node waits for a higher-ranked candidate at another node to acquire a vacant lease."""
 
 
@@ -195,7 +195,7 @@ def on_read_finished(step: Step, event: events.ReadFinished) -> None:
             attempts.start_attempt(step, candidate)
     else:
         attempts.deny_non_waiting(step, event.value, event.remaining_ms)
-        if lease.has_met_guard:
+        if lease.has_met_guard and step.context.remaining_ms == 0:
             # A member that has not answered may end the wait, and nobody would announce that.
             attempts.back_off(step)
         else:

@@ -4,9 +4,10 @@ import pytest
 
 from leaderlease.node.engine.core.round_trips import FAR_TRIP_MAX_MS, TRIP_MAX_MS, RoundTrips
 from leaderlease.node.engine.grants.declarations import WRITE_BACKOFF_MS
-from leaderlease.paxos.messages import Pong, Prepare
+from leaderlease.paxos.messages import Accept, Pong, Prepare
 from leaderlease.paxos.pauses import PAUSE_TRIPS_MAX, pause_ms
-from support.nodes import Cluster, of_kind
+from leaderlease.wire.session import Spec
+from support.nodes import NAME, Cluster, of_kind
 from support.traffic import deliver_held
 
 
@@ -62,3 +63,16 @@ def test_s6_write_that_was_outbid_learns_who_has_won_without_a_ballot(body: byte
     cluster.let_through()
     cluster.run(WRITE_BACKOFF_MS)
     assert (answers, cluster[1].driver.stats.ballots_started) == ([answer], 1)
+
+
+def test_s6_node_that_has_read_the_success_of_its_declaration_grants_under_it() -> None:
+    """The winner's Accept does not reach node 1."""
+    cluster = Cluster()
+    declarations, answers = cluster[1].engine.declarations, []
+    cluster.holds, cluster.loses = of_kind(Prepare, source="1"), of_kind(Accept, target="1")
+    declarations.declare(NAME, Spec(5_000), lambda term, code, text: answers.append(declarations.covering(NAME)), 0)
+    cluster[2].engine.declarations.declare(NAME, Spec(5_000), lambda *result: None, 0)
+    cluster.run()
+    cluster.let_through()
+    cluster.run(WRITE_BACKOFF_MS)
+    assert answers == [Spec(5_000)]

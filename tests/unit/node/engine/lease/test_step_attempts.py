@@ -277,3 +277,8 @@ def test_s6_rival_of_a_half_written_grant_only_reads_until_a_majority_is_free(ou
         assert effects == [StartRead(is_complete=False)]
         state, effects = stepped(state, found)
     assert (effects, state.has_met_guard) == ([start(BOB)], False)
+
+
+def test_s6_node_that_has_the_winner_of_a_permanent_lock_delays_no_further_try() -> None:
+    after, _ = stepped(reading(BOB, has_met_guard=True), ReadFinished(True, LOCKED), value=LOCKED, remaining_ms=None)
+    assert after.pause is Pause.LEASE_HELD
