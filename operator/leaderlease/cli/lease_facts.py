@@ -2,7 +2,7 @@
 
 - Every endpoint and every announced member is asked, because a node knows only its own candidates.
 - Once a majority has confirmed the lease, a silent node delays each round of questions by at most
-  ``STRAGGLERS_S``.
+  ``STRAGGLERS_S``, or ``STRAGGLERS_FACTOR`` times as long as that took.
 - The record of a scheduled job is read beside the details. A node that cannot report it still explains the lease.
 """
 
@@ -33,6 +33,8 @@ from leaderlease.wire.session.job_records import FAILED, NO_STEP, JobRecord
 from leaderlease.wire.session.queries import ASKED
 
 STRAGGLERS_S: Final = 1.5
+STRAGGLERS_FACTOR: Final = 3
+"""A node in another region needs its handshakes, and one more round trip for each question."""
 NAMES_TIMEOUT_S: Final = 2.0
 """How long each search for similar or related names may take."""
 RECORD_TIMEOUT_S: Final = 1.5
@@ -150,7 +152,9 @@ async def _with_state(connection: Connection, answer: _Answer) -> NodeFacts:
 
 
 async def _ask_all(connection: Connection, name: str) -> list[_Answer]:
-    is_confirmed = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    began_s = loop.time()
+    is_confirmed, is_late = asyncio.Event(), asyncio.Event()
 
     async def ask(connection: Connection, endpoint: str) -> _Answer:
         try:
@@ -159,11 +163,12 @@ async def _ask_all(connection: Connection, name: str) -> list[_Answer]:
             if not is_confirmed.is_set():
                 raise
             return _Answer(endpoint, failure=str(error))
-        if answer.details is not None:
+        if answer.details is not None and not is_confirmed.is_set():
             is_confirmed.set()
+            loop.call_later(max(STRAGGLERS_S, STRAGGLERS_FACTOR * (loop.time() - began_s)), is_late.set)
         return answer
 
-    answers = await ask_each(connection, ask, patience_s=STRAGGLERS_S, after=is_confirmed)
+    answers = await ask_each(connection, ask, patience_s=0, after=is_late)
     return [answers.get(one) or _Answer(one, failure="no answer in time") for one in connection.endpoints]
 
 

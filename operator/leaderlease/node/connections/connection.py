@@ -130,6 +130,8 @@ class Connection(asyncio.Protocol):
         """Set up the transport and start the handshake timeout."""
         # A cast: uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
+        # Dialling a distant node takes round trips, which are no silence.
+        self._last_heard_s = self._frame_began_s = self._loop.time()
         if self._on_made is not None:
             self._on_made(self)
         peer = transport.get_extra_info("peername")

@@ -55,20 +55,23 @@ class Dialer:
             name, _ = parse_address(address, "address")
             self._hints[name] = str(ipaddress.ip_address(ip)), asyncio.get_running_loop().time() + HINT_S
 
-    async def dial(self, connection: Connection, address: str, host: str = "") -> str:
+    async def dial(
+        self, connection: Connection, address: str, host: str = "", *, step_s: float = CONNECT_TIMEOUT_S
+    ) -> str:
         """Connect to ``address``. Return an error message on failure, or an empty string on success.
 
         Args:
             address: The peer's ``host:port``. A host name is verified against the peer's certificate.
             host: An IP address to use instead of resolving the host name.
+            step_s: The timeout for the TCP connection, and then for the TLS handshake.
         """
         loop = asyncio.get_running_loop()
         try:
             name, port = parse_address(address, "address")
             ip, until_s = self._hints.get(host or name, ("", 0.0))
             ip = ip if loop.time() <= until_s else ""
-            connected = await self._names.connect(host or name, port, CONNECT_TIMEOUT_S, ip=ip)
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            connected = await self._names.connect(host or name, port, step_s, ip=ip)
+            async with asyncio.timeout(step_s):
                 await loop.create_connection(lambda: connection, sock=connected, **dial_options(self._tls, name))
         except ConfigError as error:
             return str(error)

@@ -92,6 +92,16 @@ async def test_tls_connection_can_be_used_and_dropped_after_it_was_closed_twice(
         await until_async(lambda: other.connection._transport is owner.connection._transport is None)
 
 
+def test_time_for_dialling_is_no_silence(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise the hello of a distant node would always come too late."""
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        monkeypatch.setattr(loop, "time", lambda: 0)
+        connection = Connection(loop, PEER, None)
+        monkeypatch.setattr(loop, "time", lambda: 100)
+        connection.connection_made(asyncio.Transport())
+        assert connection.silent_s == 0
+
+
 def test_data_after_a_damaged_length_is_no_lasting_sign_of_life(monkeypatch: pytest.MonkeyPatch) -> None:
     """The checksum can be compared only when a whole frame has arrived, and pings would need hours to fill it."""
     with contextlib.closing(asyncio.new_event_loop()) as loop:
