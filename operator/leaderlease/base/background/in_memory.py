@@ -1,6 +1,6 @@
 """Finds out which files are in memory, as those of an injected sidecar are. They need no thread.
 
-No disk or server stands behind such a file, and the hand-over to a thread costs more than the write.
+No disk or server stands behind such a file, and the handover to a thread costs more than the write.
 """
 
 import os
