@@ -88,6 +88,7 @@ EVENT_TRANSITIONS: Final[dict[Phase, dict[type[events.Event], set[Phase]]]] = {
         events.ConfirmationFinished: _NO_ATTEMPT | {Phase.ACQUIRING},
     },
     Phase.REACQUIRING: {
+        events.AcquireCancelled: _NO_HOLDER,
         events.BallotFinished: _NO_ATTEMPT,
         events.ReleaseRequested: _NO_HOLDER | {Phase.TRANSFERRING},
     },

@@ -71,7 +71,7 @@ def test_lost_connection_and_slow_link_cause_only_the_late_ballot_that_the_proto
         ("S5", {}, "the lease is still held for client"),
         ("S6", {"has_slow_disks": True}, "the lease is never granted"),
         ("S7", {}, "the other is still working"),
-        ("S9", {"faults": 1, "kinds": CONNECTION}, "the lease is still held for client"),
+        ("S9", {"faults": 1, "kinds": CONNECTION, "is_pausing": True}, "the lease is still held for client"),
     ],
 )
 def test_search_finds_violation_when_protocol_rule_is_disabled(name: str, bounds: dict[str, Any], problem: str) -> None:

@@ -12,7 +12,7 @@ from leaderlease.node.engine.lease.events import LeaseExpired, ReleaseQueued
 from leaderlease.node.engine.lease.releases import VACATE_PAUSE_MS
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.messages import Accept, Chosen, Prepare, Release
+from leaderlease.paxos.messages import Accept, Chosen, Prepare, Promise, Release
 from leaderlease.wire import session as wire
 from support import session
 from support.core import ALICE, BOB
@@ -113,6 +113,38 @@ def test_s20_holder_releases_again_only_its_own_nonce_and_only_after_a_move(
     (first,) = world.sent(wire.ReleaseRequest)
     world.hear(wire.Failed(first.request, "not_holder", ""))
     assert len(session.of(world.after(PAUSE_FIRST_MS), wire.ReleaseRequest)) == count
+
+
+@pytest.mark.parametrize("held_back", [Promise, Accept])
+def test_s5_cancel_that_crosses_its_grant_also_ends_the_next_ballot_of_that_grant(held_back: type) -> None:
+    """A member has refused a renewal, so the node is proposing the lease again when the cancel arrives."""
+    cluster = Cluster()
+    alice = holding(cluster, 1, LONG_MS)
+    (grant,) = alice.got(wire.Granted)
+    cluster.holds = of_kind(held_back)
+    reacquire(cluster, 1)
+    cluster.run()
+    alice.tell(wire.CancelRequest(grant.request, True))
+    alice.release(ALICE)
+    cluster.run()
+    cluster.let_through()
+    cluster.run()
+    assert is_granted_at(cluster, 3)
+
+
+@pytest.mark.parametrize("held_back", [Promise, Accept])
+def test_s5_release_over_a_new_connection_also_ends_the_next_ballot_of_its_grant(held_back: type) -> None:
+    cluster = Cluster()
+    alice = holding(cluster, 1, LONG_MS)
+    cluster.holds = of_kind(held_back)
+    reacquire(cluster, 1)
+    cluster.run()
+    alice.cut()
+    cluster[1].client().release(ALICE)
+    cluster.run()
+    cluster.let_through()
+    cluster.run()
+    assert is_granted_at(cluster, 3)
 
 
 def move_with_backlog() -> tuple[session.World, list[wire.ReleaseRequest]]:

@@ -85,7 +85,7 @@ def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
         releases.release_partial_grant(step, candidate)
     if event.is_final and tenure is not None and (tenure.session, tenure.request) == cancelled:
         end_tenure(step, "it was cancelled")
-        releases.release_value(step, tenure.value, frozenset({tenure.ballot}))
+        releases.release_tenure(step, tenure)
 
 
 def on_session_closed(step: Step, event: events.SessionClosed) -> None:

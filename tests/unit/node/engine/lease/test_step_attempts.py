@@ -211,7 +211,7 @@ def test_departing_candidate_does_not_affect_another_candidates_attempt(event: E
 
 def test_cancelling_a_granted_request_releases_the_lease_only_if_the_final_flag_is_set() -> None:
     before, cancel = lease(tenure=tenure()), AcquireCancelled(ALICE.session, ALICE.request, True)
-    assert on(before, cancel, value=HELD) == gives(EndTenure(tenure(), TEXT), *RELEASED, tenure=None)
+    assert on(before, cancel, value=HELD, accepted=BALLOT) == gives(EndTenure(tenure(), TEXT), *RELEASED, tenure=None)
     assert on(before, replace(cancel, is_final=False)) == NOTHING
     assert on(before, replace(cancel, request=99), value=LOCKED) == NOTHING
 
