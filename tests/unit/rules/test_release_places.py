@@ -6,7 +6,16 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 SOURCE = ROOT / "operator" / "leaderlease"
-RELEASES = {"Release", "StopTimers", "PendingRelease", "Vacate", "Transfer", "ReleaseRequested", "release_value"}
+RELEASES = {
+    "Release",
+    "StopTimers",
+    "PendingRelease",
+    "Vacate",
+    "Transfer",
+    "ReleaseRequested",
+    "release_tenure",
+    "release_value",
+}
 
 
 def _releases_or_sets_a_timer(node: ast.AST) -> bool:
