@@ -7,7 +7,7 @@ from pathlib import Path
 
 from leaderlease.wire.codec import PEER
 from support.processes import Quorum, wait_connected
-from support.relay import CHUNK_BYTES, Relay, _copy
+from support.relay import CHUNK_BYTES, Relay
 
 FROZEN = "frozen"
 CUT_OFF = "cut-off"
@@ -39,7 +39,7 @@ class PeerRelay(Relay):
             (self._writers if is_affected else self._others).update(ends)
             if not (is_affected and self._is_cut):
                 requests.write(start)
-                await asyncio.gather(_copy(reader, requests), _copy(answers, writer))
+                await asyncio.gather(self._copy(reader, requests), self._copy(answers, writer))
         self._writers -= ends
         self._others -= ends
         for end in ends:

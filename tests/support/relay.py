@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Self
 
@@ -73,28 +73,24 @@ class Relay:
             ends.add(requests)
             self._writers |= ends
             if not self._is_cut:
-                await asyncio.gather(_copy(reader, requests), _copy_answers(answers, writer, lambda: self.delay_s))
+                await asyncio.gather(self._copy(reader, requests), self._copy_answers(answers, writer))
         self._writers -= ends
         for end in ends:
             end.transport.abort()
 
-
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    with contextlib.suppress(OSError):
-        while chunk := await reader.read(CHUNK_BYTES):
-            writer.write(chunk)
-            await writer.drain()
-    writer.close()
-
-
-async def _copy_answers(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, delay_s: Callable[[], float]
-) -> None:
-    decoder = CLIENT.decoder()
-    with contextlib.suppress(OSError):
-        while chunk := await reader.read(CHUNK_BYTES):
-            if messages := [one for one in decoder.feed(chunk) if not isinstance(one, Endpoints)]:
-                await asyncio.sleep(delay_s())
-                writer.write(NODE.encode_many(messages))
+    async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(OSError):
+            while chunk := await reader.read(CHUNK_BYTES):
+                writer.write(chunk)
                 await writer.drain()
-    writer.close()
+        writer.close()
+
+    async def _copy_answers(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        decoder = CLIENT.decoder()
+        with contextlib.suppress(OSError):
+            while chunk := await reader.read(CHUNK_BYTES):
+                if messages := [one for one in decoder.feed(chunk) if not isinstance(one, Endpoints)]:
+                    await asyncio.sleep(self.delay_s)
+                    writer.write(NODE.encode_many(messages))
+                    await writer.drain()
+        writer.close()

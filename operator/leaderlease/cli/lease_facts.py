@@ -152,9 +152,7 @@ async def _with_state(connection: Connection, answer: _Answer) -> NodeFacts:
 
 
 async def _ask_all(connection: Connection, name: str) -> list[_Answer]:
-    loop = asyncio.get_running_loop()
-    began_s = loop.time()
-    is_confirmed, is_late = asyncio.Event(), asyncio.Event()
+    is_confirmed = asyncio.Event()
 
     async def ask(connection: Connection, endpoint: str) -> _Answer:
         try:
@@ -163,12 +161,11 @@ async def _ask_all(connection: Connection, name: str) -> list[_Answer]:
             if not is_confirmed.is_set():
                 raise
             return _Answer(endpoint, failure=str(error))
-        if answer.details is not None and not is_confirmed.is_set():
+        if answer.details is not None:
             is_confirmed.set()
-            loop.call_later(max(STRAGGLERS_S, STRAGGLERS_FACTOR * (loop.time() - began_s)), is_late.set)
         return answer
 
-    answers = await ask_each(connection, ask, patience_s=0, after=is_late)
+    answers = await ask_each(connection, ask, patience_s=STRAGGLERS_S, after=is_confirmed, factor=STRAGGLERS_FACTOR)
     return [answers.get(one) or _Answer(one, failure="no answer in time") for one in connection.endpoints]
 
 

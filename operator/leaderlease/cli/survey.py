@@ -25,18 +25,21 @@ async def ask_each[T](
     *,
     patience_s: float,
     after: asyncio.Event | None = None,
+    factor: float = 0,
 ) -> dict[str, T]:
     """Ask all endpoints concurrently, and return the answers in their order. The first exception ends all questions.
 
     Args:
         patience_s: How long to wait. An endpoint that has not answered by then is left out.
         after: If given, that time counts only from this event.
+        factor: The wait after the event is at least this many times as long as the wait for it.
     """
 
     async def be_patient() -> None:
+        began_s = time.monotonic()
         if after is not None:
             await after.wait()
-        await asyncio.sleep(patience_s)
+        await asyncio.sleep(max(patience_s, factor * (time.monotonic() - began_s)))
 
     tasks = {endpoint: asyncio.create_task(question(connection, endpoint)) for endpoint in connection.endpoints}
     waits: list[asyncio.Future[Any]] = [asyncio.gather(*tasks.values()), asyncio.create_task(be_patient())]

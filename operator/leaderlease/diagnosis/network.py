@@ -5,7 +5,7 @@ from typing import Final
 
 from leaderlease.base.parsing.times import format_duration
 from leaderlease.diagnosis.facts import Facts
-from leaderlease.paxos.majority import majority
+from leaderlease.paxos.majority import majority, majority_trip_ms
 from leaderlease.wire.session import NodeStatus
 
 TRIPS_PER_LEASE: Final = 10
@@ -30,6 +30,6 @@ def network_notes(facts: Facts) -> list[str]:
 
 def _majority_trip_ms(status: NodeStatus) -> float | None:
     """Return the round trip from a node to its nearest majority, or None if it has not measured one."""
-    trips_ms = [0.0, *sorted(trip_ms for _, _, is_up, trip_ms in status.peers if is_up and trip_ms >= 0)]
+    trips_ms = [trip_ms for _, _, is_up, trip_ms in status.peers if is_up and trip_ms >= 0]
     need = majority(status.members_total)
-    return trips_ms[need - 1] if len(trips_ms) >= need else None
+    return majority_trip_ms(trips_ms, need) if 1 + len(trips_ms) >= need else None

@@ -1,6 +1,6 @@
 """Majority calculations, based on the set of members that responded rather than on a response count (R6, H34)."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from enum import Enum
 from functools import cached_property
 
@@ -20,6 +20,14 @@ class Tally(Enum):
 def majority(size: int) -> int:
     """Return how many of ``size`` members form a majority: floor(n / 2) + 1."""
     return size // 2 + 1
+
+
+def majority_trip_ms(trips_ms: Iterable[float], need: int) -> float:
+    """Return the round trip from a member to its nearest majority, given those to the other members.
+
+    If too few are known, it is the longest of them.
+    """
+    return [0.0, *sorted(trips_ms)][:need][-1]
 
 
 class Quorum(msgspec.Struct, frozen=True, dict=True):

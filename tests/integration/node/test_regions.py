@@ -24,37 +24,25 @@ ONE_WAY_S = 0.3
 class FarRelay(Relay):
     """Delays all bytes in both directions."""
 
-    async def _forward(self, target: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        host, _, port = target.rpartition(":")
-        ends = {writer}
-        with contextlib.suppress(OSError):
-            answers, requests = await asyncio.open_connection(host, int(port))
-            ends.add(requests)
-            self._writers |= ends
-            if not self._is_cut:
-                await asyncio.gather(_copy_late(reader, requests), _copy_late(answers, writer))
-        self._writers -= ends
-        for end in ends:
-            end.transport.abort()
+    async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        chunks: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
 
+        async def read() -> None:
+            with contextlib.suppress(OSError):
+                while chunk := await reader.read(CHUNK_BYTES):
+                    chunks.put_nowait((time.monotonic() + ONE_WAY_S, chunk))
+            chunks.shutdown()
 
-async def _copy_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    chunks: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
+        reading = asyncio.create_task(read())
+        with contextlib.suppress(asyncio.QueueShutDown):
+            while not writer.is_closing():
+                due_s, chunk = await chunks.get()
+                await asyncio.sleep(due_s - time.monotonic())
+                writer.write(chunk)
+        writer.close()
+        await reading
 
-    async def read() -> None:
-        with contextlib.suppress(OSError):
-            while chunk := await reader.read(CHUNK_BYTES):
-                chunks.put_nowait((time.monotonic() + ONE_WAY_S, chunk))
-        chunks.shutdown()
-
-    reading = asyncio.create_task(read())
-    with contextlib.suppress(asyncio.QueueShutDown):
-        while not writer.is_closing():
-            due_s, chunk = await chunks.get()
-            await asyncio.sleep(due_s - time.monotonic())
-            writer.write(chunk)
-    writer.close()
-    await reading
+    _copy_answers = _copy
 
 
 @pytest.fixture

@@ -41,7 +41,7 @@ MUTANTS = (
            "self.authenticator.on_missed_value(key, ballot, value)", "pass",
            ("test_value_fetched_by_read_repair_takes_effect_before_it_is_stored",)),
     Mutant("a repaired value does not update the declarations", "R5", "Engine.on_missed_value",
-           "self.declarations.on_missed_value(key, ballot, value)", "pass",
+           "self.declarations.learn(key, ballot, value)", "pass",
            ("test_value_fetched_by_read_repair_takes_effect_before_it_is_stored",)),
     Mutant("a missed value is not stored", "R5", "ReadRepair._found",
            "if reading.state is ReadState.CHOSEN:", "if False:",

@@ -22,7 +22,7 @@ MUTANTS = (
            "if is_final(driver, reading) and", "if False and",
            ("test_s6_write_that_was_outbid_learns_who_has_won_without_a_ballot",)),
     Mutant("a node grants under a declaration that it has replaced", "S6 S8", "Declarations._write_again.on_read",
-           "if writing.key.startswith(SPEC):", "if False:",
+           "self.learn(writing.key, reading.ballot, reading.value)", "pass",
            ("test_s6_node_that_has_read_the_success_of_its_declaration_grants_under_it",)),
     Mutant("a named successor gets no time for its round trips", "S6", "_yield_to_successor",
            "SUCCESSOR_GRACE_TRIPS *", "0 *",

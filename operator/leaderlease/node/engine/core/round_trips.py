@@ -6,6 +6,8 @@ A ping waits for the network and for both event loops, so the times also show a 
 from collections.abc import Collection
 from typing import Final
 
+from leaderlease.paxos.majority import majority_trip_ms
+
 TRIP_MAX_MS: Final = 2_000
 """No longer round trip counts. A member that is silent for this long is disconnected."""
 FAR_TRIP_MAX_MS: Final = 1_000
@@ -27,9 +29,9 @@ class RoundTrips:
 
     def summarize(self, connected: Collection[str], need: int) -> None:
         """Compute the attributes again, for a quorum whose majority has ``need`` members, including this one."""
-        trips_ms = [0.0, *sorted(self.of[member] for member in connected if member in self.of)]
-        self.majority_ms = min(trips_ms[:need][-1], TRIP_MAX_MS)
-        self.slowest_ms = max(self.majority_ms, min(trips_ms[-1], FAR_TRIP_MAX_MS))
+        trips_ms = [self.of[member] for member in connected if member in self.of]
+        self.majority_ms = min(majority_trip_ms(trips_ms, need), TRIP_MAX_MS)
+        self.slowest_ms = max(self.majority_ms, min(max(trips_ms, default=0.0), FAR_TRIP_MAX_MS))
 
     def for_majority(self, least_ms: float, *, trips: float) -> float:
         """Return ``least_ms``, or the time of so many round trips to a majority if that is longer."""

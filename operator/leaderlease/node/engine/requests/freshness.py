@@ -12,7 +12,7 @@ from typing import Final
 
 from leaderlease.node.engine.core.background import Job
 from leaderlease.node.engine.core.driver import Driver
-from leaderlease.node.engine.core.reads import READ_MAX_MS
+from leaderlease.node.engine.core.reads import majority_read_ms
 from leaderlease.node.engine.members.catchup import CatchUp
 from leaderlease.node.engine.views.chosen import Watch
 from leaderlease.node.engine.views.corrections import Views
@@ -76,7 +76,7 @@ class Freshness:
             else:
                 end(False)
 
-        answer_ms = driver.trips.for_majority(READ_MAX_MS, trips=3)
+        answer_ms = majority_read_ms(driver.trips)
         driver.ports.call_later(answer_ms, on_late)
         number = self._fetching[on_fetched] = self._catchup.fetch()
         if self._catchup.has_fetched(number):

@@ -244,7 +244,7 @@ def test_new_epoch_discards_only_declarations_that_were_never_chosen() -> None:
     _declare(cluster, OLD)
     known = cluster[1].sessions.declarations
     register = cluster[1].register(SPEC + NAME)
-    known.on_missed_value(SPEC + "shop/unchosen", register.accepted, register.value)
+    known.learn(SPEC + "shop/unchosen", register.accepted, register.value)
     assert len(known.page("", "")[0]) == 2
     cluster.compact()
     assert known.page("", "") == (((NAME, OLD),), "")
