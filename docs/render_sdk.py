@@ -12,9 +12,9 @@ import griffe
 
 ROOT: Final = Path(__file__).parents[1]
 TARGET: Final = ROOT / "docs" / "sdk-reference.md"
-CHAPTERS: Final = ("connect", "Client", "Lease", "elect", "once_per", "current_run", "Run", "Elector", "Quorum")
+CHAPTERS: Final = ("connect", "Client", "Lease", "elect", "Jobs", "Run", "once_per", "current_run", "Elector", "Quorum")
 """The names with a chapter of their own. The others are results, errors, or types of arguments."""
-CONSTRUCTED: Final = ("Elector",)
+CONSTRUCTED: Final = ("Jobs", "Elector")
 """The classes whose constructors are shown. The SDK creates the instances of the others."""
 SIGNATURE_CHARS_MAX: Final = 80
 HEAD: Final = """\
@@ -43,7 +43,7 @@ BLOCKING: Final = """\
 `leaderlease.blocking` is for programs without an event loop. Its `connect`, `Client`, `Lease` and `elect` take the \
 arguments above. Use `with` and `for` instead of `async with` and `async for`, and plain functions as callbacks. The \
 events of a lease are `threading.Event` objects, and any thread may use the client. The results, the errors, \
-`once_per` and `Elector` are the same in both modules.
+`Jobs`, `once_per` and `Elector` are the same in both modules.
 
 The following calls have further differences.
 """

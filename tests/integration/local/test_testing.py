@@ -113,7 +113,7 @@ def test_job_waits_as_usual_while_another_name_is_held_elsewhere(
 def test_job_that_returns_during_an_outage_stops_trying_to_record_its_result(
     quorum: Quorum, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("leaderlease.client.jobs.job_call.WRITE_MAX_S", 86_400.0)
+    monkeypatch.setattr("leaderlease.client.jobs.recorder.WRITE_MAX_S", 86_400.0)
     with ExitStack() as stack:
         assert job(lambda: stack.enter_context(quorum.outage())) == "done"
     assert "its result was not recorded" in caplog.text

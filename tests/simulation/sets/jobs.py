@@ -12,7 +12,7 @@ import pytest
 from leaderlease import Client, ConfigError, LeaderLeaseError, Lease
 from leaderlease.client.core.job_decisions import Period
 from leaderlease.client.core.ticks import Length
-from leaderlease.client.jobs import job_call
+from leaderlease.client.jobs import recorder
 from leaderlease.client.jobs.job_call import Job, JobCall
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.requests.job_records import PERIOD, record_of
@@ -97,7 +97,7 @@ class JobWorld(Stage):
 
     async def run(self) -> Referee:
         with pytest.MonkeyPatch.context() as monkeypatch:
-            monkeypatch.setattr(job_call, "raise_record", self._raise_record)
+            monkeypatch.setattr(recorder, "raise_record", self._raise_record)
             try:
                 return await super().run()
             finally:

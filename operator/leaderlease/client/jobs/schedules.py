@@ -60,6 +60,11 @@ def parse_schedule(period: object, zone: object, *, is_command: bool = False) ->
     return cron
 
 
+def parse_own_schedule(schedule: object, zone: object) -> Schedule:
+    """Return the schedule of a job that LeaderLease starts itself, or raise ``ConfigError``."""
+    return parse_schedule(schedule, zone)
+
+
 def _loses_local_ticks(hourly: Cron) -> bool:
     """Return whether two ticks in the host's zone would share a period, as with ``0,10 * * * *`` in India."""
     for offset_s in {time.timezone % HOUR_S, time.altzone % HOUR_S} - {0}:

@@ -9,7 +9,7 @@ import pytest
 
 import leaderlease
 from leaderlease.client.core.ticks import Cron, Length
-from leaderlease.client.jobs import job_call
+from leaderlease.client.jobs import job_call, recorder
 from leaderlease.client.jobs.job_call import Job, JobCall
 from leaderlease.client.queries import read_record
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
@@ -66,7 +66,7 @@ def test_waiting_call_returns_soon_after_the_result_although_the_lease_stays_hel
         await asyncio.sleep(60)
         assert not second.began.done()
         await first.call.finish(lease, is_success=True)
-        assert await asyncio.wait_for(second.began, job_call.LOOK_S + 0.1) is None
+        assert await asyncio.wait_for(second.began, recorder.LOOK_S + 0.1) is None
         assert [level for level, _ in second.told] == [logging.INFO, logging.INFO]
 
     simulate(scenario)
@@ -87,7 +87,7 @@ def test_call_warns_once_and_gives_up_after_five_minutes_its_period_or_its_wait(
         caller = Caller(cluster, length_s=length_s, wait_s=wait_s)
         with pytest.raises(LeaderLeaseError):
             await caller.began
-        assert limit_s <= now_s() - began_s <= limit_s + 2 * job_call.ANSWER_MIN_S
+        assert limit_s <= now_s() - began_s <= limit_s + 2 * recorder.ANSWER_MIN_S
         assert len(caller.warnings) == 1
         assert not caller.call.is_wrong_setup
 
@@ -232,7 +232,7 @@ def test_waiting_calls_return_soon_after_another_has_used_the_last_start() -> No
     async def scenario(cluster):
         await declared(cluster)
         callers = [Caller(cluster, name, at_most_once=True) for name in "xyz"]
-        leases = await asyncio.wait_for(asyncio.gather(*(one.began for one in callers)), job_call.LOOK_S + 1)
+        leases = await asyncio.wait_for(asyncio.gather(*(one.began for one in callers)), recorder.LOOK_S + 1)
         assert leases.count(None) == 2
         assert [one.warnings for one in callers] == [[], [], []]
 
@@ -333,7 +333,7 @@ def test_success_is_recorded_after_a_loss_if_the_majority_returns_in_time() -> N
         lose_majority(cluster)
         await lease.lost.wait()
         finishing = asyncio.create_task(caller.call.finish(lease, is_success=True))
-        await asyncio.sleep(job_call.WRITE_MAX_S / 2)
+        await asyncio.sleep(recorder.WRITE_MAX_S / 2)
         cluster.heal()
         assert await finishing is None
         assert caller.call.record.step == SUCCEEDED
@@ -347,7 +347,7 @@ def test_result_that_cannot_be_recorded_is_an_error() -> None:
         caller = Caller(cluster)
         lease = await caller.began
         lose_majority(cluster)
-        limit_s = job_call.WRITE_MAX_S + 2 * job_call.ANSWER_MIN_S
+        limit_s = recorder.WRITE_MAX_S + 2 * recorder.ANSWER_MIN_S
         assert await asyncio.wait_for(caller.call.finish(lease, is_success=True), limit_s)
         assert [level for level, _ in caller.told] == [logging.WARNING, logging.ERROR]
 
