@@ -9,13 +9,13 @@ ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 
 
-def blocks(page: str, language: str, word: str = "") -> list[str]:
+def blocks(page: str | Path, language: str, word: str = "") -> list[str]:
     """Return the code blocks on ``page`` that are written in ``language`` and contain ``word``."""
     found = re.findall(rf"^```{language}\n(.*?)^```", (DOCS / page).read_text(), re.MULTILINE | re.DOTALL)
     return [text for text in found if word in text]
 
 
-def block(page: str, language: str, word: str = "") -> str:
+def block(page: str | Path, language: str, word: str = "") -> str:
     """Return the only code block on ``page`` that is written in ``language`` and contains ``word``."""
     (found,) = blocks(page, language, word)
     return found

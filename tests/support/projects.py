@@ -6,9 +6,12 @@ import shlex
 import shutil
 import signal
 import sys
+from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+
+import pytest
 
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
@@ -50,6 +53,8 @@ class Server:
         path: A page that it serves, with ``status``.
         wsgi: For Django, the end of ``wsgi.py``.
         others: The text of each further file.
+        has_waiting_calls: Whether the other processes wait in the queue of the lease while a job runs.
+        is_interrupted: Whether SIGTERM need not let its job finish.
     """
 
     file: str
@@ -60,6 +65,8 @@ class Server:
     status: int = 200
     wsgi: str = ""
     others: dict[str, str] = field(default_factory=dict)
+    has_waiting_calls: bool = False
+    is_interrupted: bool = False
 
 
 def replace(text: str, old: str, new: str) -> str:
@@ -228,6 +235,14 @@ class Project:
 
         for port in self.ports if server.path else ():
             assert until("the replica listens", lambda port=port: status(port)) == server.status
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Iterator[Project]:
+    with ExitStack() as stack:
+        made = Project(tmp_path, stack)
+        yield made
+    made.check()
 
 
 def kill(program: Program) -> None:

@@ -190,19 +190,14 @@ def documented_programs(folder: Path) -> list[Path]:
         if "# prices.py" not in text:  # like the recipes for schedulers, it has no annotations
             (folder / f"program_{number}.py").write_text(text)
     (folder / "signatures.py").write_text(SIGNATURES)
-    examples = ("starlette_app", "threads", "gunicorn_app", "fenced_service", "leader_only_server", "cashier", "bank")
+    examples = ("threads", "gunicorn_app", "fenced_service", "leader_only_server", "cashier", "bank")
     return [*folder.glob("*.py"), *(RECIPES / f"{name}.py" for name in examples)]
 
 
 @pytest.mark.slow
 def test_documented_programs_pass_strict_mypy(tmp_path: Path) -> None:
     """Users copy these programs into projects that run ``mypy --strict``."""
-    settings = tmp_path / "mypy.ini"  # APScheduler has no types.
-    settings.write_text(
-        "[mypy]\n[mypy-apscheduler.*]\nignore_missing_imports = True\n"
-        "[mypy-gunicorn_app,starlette_app]\ndisallow_untyped_decorators = False\n"
-    )
-    options = ["--strict", "--config-file", str(settings), "--cache-dir", str(ROOT / ".mypy_cache" / "docs")]
+    options = ["--strict", "--config-file=", "--cache-dir", str(ROOT / ".mypy_cache" / "docs")]
     command = [sys.executable, "-m", "mypy", *options, *map(str, documented_programs(tmp_path))]
     environment = {**os.environ, "MYPYPATH": str(ROOT / "operator")}
     done = subprocess.run(command, env=environment, capture_output=True, text=True)

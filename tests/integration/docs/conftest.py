@@ -4,13 +4,14 @@ import os
 import subprocess
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from support.prerequisites import require
-from support.projects import Project
+from support.projects import project
+
+__all__ = ["project"]
 
 POSTGRES = sorted(Path("/usr/lib/postgresql").glob("*/bin"))
 NOBODY = 65534
@@ -39,11 +40,3 @@ def postgres(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
             monkeypatch.setenv(name, value)
         yield [str(POSTGRES[-1] / "psql"), "-qAtX", "-vON_ERROR_STOP=1"]
         run("pg_ctl", "-w", "-m", "immediate", "stop")
-
-
-@pytest.fixture
-def project(tmp_path: Path) -> Iterator[Project]:
-    with ExitStack() as stack:
-        made = Project(tmp_path, stack)
-        yield made
-    made.check()

@@ -4,6 +4,7 @@ from simulation.mutants.subjects import (
     applications,
     ballots,
     disks,
+    due_ticks,
     elector,
     endpoint,
     holding,
@@ -37,6 +38,7 @@ MUTANTS = tuple(
         sidecar_shards,
         write_gate,
         jobs,
+        due_ticks,
         slow_networks,
     )
     for mutant in subject.MUTANTS
