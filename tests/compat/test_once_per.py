@@ -54,7 +54,7 @@ async def names_of_jobs(quorum: LocalQuorum, prefix: str) -> set[str]:
 
 @pytest.mark.usefixtures("noon")
 def test_first_call_returns_the_result_of_the_job_and_the_next_returns_none(quorum: LocalQuorum) -> None:
-    @leaderlease.once_per("24h", "shop/jobs/plain", endpoints=quorum.endpoints)
+    @leaderlease.once_per("24h", "shop/jobs/plain", ignore=["word"], endpoints=quorum.endpoints)
     def plain(word: str) -> tuple[str, leaderlease.Run]:
         leaderlease.current_run().check(need=0.5)
         return word, leaderlease.current_run()

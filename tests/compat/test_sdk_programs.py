@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from compat.promises import FROZEN, PROMISES, Problems
 from compat.shell import Shell, until_printed
 from leaderlease.local.quorum import LocalQuorum
 from support.program import Program
+from support.refusals import names
 from support.releases import CURRENT, RELEASES
 from support.waiting import PATIENCE_S
 
@@ -92,11 +94,21 @@ def test_scheduled_job_from_the_latest_release_runs_once_for_its_tick(shell: She
     assert (ran.code, ran.out) == (0, f"sending the report of {BERLIN_TICK_S}\n"), ran.err
 
 
-def test_test_with_a_quorum_from_the_latest_release_passes(tmp_path: Path) -> None:
+def test_test_with_a_quorum_from_the_latest_release_passes_after_the_step_that_its_error_names(tmp_path: Path) -> None:
     for name in ("mails.py", "mails_tests.py"):
         shutil.copy(FOLDER / name, tmp_path)
     command = [*CURRENT.python, "-c", "import sys; sys.path.append('.'); import mails_tests; mails_tests.test_mails()"]
-    ran = subprocess.run(
-        command, env=CURRENT.environment(), cwd=tmp_path, capture_output=True, text=True, timeout=PATIENCE_S
+    run = partial(
+        subprocess.run,
+        command,
+        env=CURRENT.environment(),
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE_S,
     )
+    step = 'ignore=["send"]'
+    names(run().stderr, "ConfigError", step)
+    (tmp_path / "mails.py").write_text((FOLDER / "mails.py").read_text().replace('/mails")', f'/mails", {step})'))
+    ran = run()
     assert ran.returncode == 0, ran.stderr

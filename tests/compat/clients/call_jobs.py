@@ -18,7 +18,8 @@ class JobError(Exception):
     pass
 
 
-def job(name: str, ending: str) -> None:
+def job() -> None:
+    """Do what the current call says. A parameter would need ``ignore``, which the release before lacks."""
     started.append((name, leaderlease.current_run().period))
     if ending == "raise":
         raise JobError
@@ -29,7 +30,7 @@ def job(name: str, ending: str) -> None:
 calls = [word.split("=") for word in sys.argv[2:]]
 jobs = {name: leaderlease.once_per("24h", name)(job) for name in dict(calls)}
 with time_machine.travel(int(sys.argv[1])):
-    for name, ending in calls:
+    for name, ending in calls:  # noqa: B007
         with suppress(JobError, SystemExit):
-            jobs[name](name, ending)
+            jobs[name]()
 print(json.dumps(started))

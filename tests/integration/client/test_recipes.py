@@ -159,13 +159,13 @@ class Mails:
         return day
 
 
-@leaderlease.once_per("24h", "shop/jobs/report")
+@leaderlease.once_per("24h", "shop/jobs/report", ignore=["day", "is_dry"])
 def report(day: int, *, is_dry: bool = False) -> str:
     return str(leaderlease.current_run().period)
 
 
 class Invoices:
-    @leaderlease.once_per(timedelta(hours=1), "shop/jobs/invoices", at_most_once=True)
+    @leaderlease.once_per(timedelta(hours=1), "shop/jobs/invoices", at_most_once=True, ignore=["self", "day"])
     async def send(self, day: int) -> int:
         return day
 

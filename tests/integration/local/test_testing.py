@@ -34,7 +34,7 @@ def poll() -> int:
     return leader.lease.term
 
 
-@once_per("24h", JOB)
+@once_per("24h", JOB, ignore=["work"])
 def job(work: Callable[[], object] = lambda: None) -> str:
     work()
     return "done"

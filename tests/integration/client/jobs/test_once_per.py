@@ -5,6 +5,7 @@ import contextlib
 import contextvars
 import ctypes
 import gc
+import importlib
 import inspect
 import itertools
 import logging
@@ -25,8 +26,17 @@ from types import SimpleNamespace
 import anyio
 import pytest
 from apscheduler.schedulers.background import BackgroundScheduler
+from celery import Celery
 
-from leaderlease import ConfigError, JobFailed, LeaseLost, LeaseRefused, blocking, current_run, once_per
+from leaderlease import (
+    ConfigError,
+    JobFailed,
+    LeaseLost,
+    LeaseRefused,
+    blocking,
+    current_run,
+    once_per,
+)
 from leaderlease.client.jobs import call_history, job_call
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.testing import Quorum
@@ -69,7 +79,7 @@ def job(request, name):
     """Return a function that makes a job of either kind. It calls what its caller passes, and is called alike."""
 
     def make(**options):
-        decorate = once_per("1h", options.pop("name", name), **options)
+        decorate = once_per(options.pop("period", "1h"), options.pop("name", name), ignore=["work"], **options)
         if request.param == "plain":
             return decorate(lambda work: work())
 
@@ -218,7 +228,7 @@ def test_request_to_step_down_does_not_interrupt_an_async_job(admin, name):
 
 @pytest.mark.parametrize("moment", ["waiting", "running"])
 def test_cancelled_call_leaves_the_job_to_the_next_one(admin, name, moment):
-    @once_per("1h", name)
+    @once_per("1h", name, ignore=["event"])
     async def run(event):
         began.append(current_run().term)
         await event.wait()
@@ -279,7 +289,7 @@ def test_job_that_returns_a_future_is_refused_and_has_failed(job):
 
 
 def test_other_forms_of_a_future_are_refused_but_not_those_that_the_job_waited_for(name):
-    run, done = once_per("1h", name + "-{case}")(lambda case, work: work()), Future()
+    run, done = once_per("1h", name + "-{case}", ignore=["work"])(lambda case, work: work()), Future()
     done.set_result(1)
     with ThreadPool(1) as pool:
         for case, work in enumerate([lambda: pool.apply_async(int), lambda: [done, Future()], lambda: {Future(): 1}]):
@@ -329,7 +339,7 @@ def test_only_an_async_job_may_return_any_other_object_that_can_be_awaited(name,
 
 @pytest.mark.parametrize("reaction", ["caught", "replaced", pytest.param("raised", marks=pytest.mark.slow)])
 def test_j3_cancelled_job_is_taken_over_only_after_the_time_that_check_has_allowed(name, reaction):
-    @once_per("1h", name)
+    @once_per("1h", name, ignore=["on_start"])
     async def run(on_start):
         starts.append(time.monotonic())
         if len(starts) > 1:
@@ -390,7 +400,7 @@ def test_job_whose_own_task_group_or_timeout_cancels_it_has_a_result(name):
 
 @pytest.mark.parametrize("by", ["a method that was bound earlier", "Ctrl-C", "the timeout of an outer job"])
 def test_j3_own_cancellations_of_a_job_do_not_hide_that_of_its_call(name, by):
-    @once_per("1h", name)
+    @once_per("1h", name, ignore=["cancel"])
     async def run(cancel):
         await cancel_itself()
         with contextlib.suppress(asyncio.CancelledError):
@@ -423,7 +433,7 @@ def test_j3_cancelled_job_has_no_result_if_the_cleanup_of_its_task_group_fails(n
         finally:
             raise OSError
 
-    @once_per("1h", name)
+    @once_per("1h", name, ignore=["cancel"])
     async def run(cancel):
         async with asyncio.TaskGroup() as group:
             if cancel:
@@ -440,7 +450,7 @@ def test_j3_cancelled_job_has_no_result_if_the_cleanup_of_its_task_group_fails(n
 
 
 def test_async_job_that_returns_before_a_cancellation_reaches_it_has_a_result(name):
-    @once_per("1h", name)
+    @once_per("1h", name, ignore=["work"])
     async def run(work):
         work()
 
@@ -468,7 +478,7 @@ def test_async_job_shares_the_task_and_the_context_of_its_caller(name):
 
 
 def test_shield_of_anyio_protects_an_async_job_from_the_scope_of_its_caller(name):
-    @once_per("1h", name)
+    @once_per("1h", name, ignore=["cancel"])
     async def run(cancel):
         with anyio.CancelScope(shield=True):
             cancel()
@@ -525,41 +535,43 @@ def test_each_value_of_a_field_has_its_own_run(admin, name, caplog, monkeypatch)
     assert [sync.__wrapped__(tenant) for tenant in ("a", "b", None)] == [0, 9, 0]
 
 
-def test_call_with_other_arguments_raises_instead_of_being_skipped(name, clock):
-    sync = once_per("1h", name)(lambda tenant: tenant)
-    assert sync("a") == "a"
-    with raises(ConfigError, name, "{tenant}"):
-        sync("b")
-    assert sync(tenant="a") is None
-    clock.now_s += HOUR_S
-    assert sync("b") == "b"
+def test_ignored_argument_reaches_the_job_and_is_not_kept(name):
+    class Request: ...
 
-
-def test_of_concurrent_calls_with_other_arguments_one_runs_and_all_others_raise(name):
-    sync = once_per("1h", name)(lambda tenant: tenant)
-    with ThreadPoolExecutor(4) as pool:
-        calls = [pool.submit(sync, tenant) for tenant in range(4)]
-    assert sorted(type(one.exception()).__name__ for one in calls) == ["ConfigError"] * 3 + ["NoneType"]
-
-
-def test_skipped_calls_with_objects_warn_once_and_nothing_keeps_an_object(name, caplog):
-    class Tenant: ...
-
-    sync, tenant = once_per("1h", name)(lambda tenant: "ran"), Tenant()
-    assert [sync(tenant), sync(Tenant()), sync(tenant)] == ["ran", None, None]
-    names(*logged(caplog, logging.WARNING), name, "{tenant.id}")
-    reference = weakref.ref(tenant)
-    del tenant
+    sync, request = once_per("1h", name, ignore=["request"])(lambda request: id(request)), Request()
+    assert [sync(request), sync(Request())] == [id(request), None]
+    reference = weakref.ref(request)
+    del request
     gc.collect()
     assert reference() is None
 
 
-def test_values_that_give_one_name_are_never_skipped_in_silence(name, caplog):
+def test_argument_that_the_name_omits_is_refused_before_the_job_runs(name):
+    with raises(ConfigError, name, "{model}", 'ignore=["model"]'):
+        once_per("1h", name)(lambda model: None)
+    sync = once_per("1h", name)(lambda ctx=None: "ran")
+    with raises(ConfigError, name, 'ignore=["ctx"]'):
+        sync({"tenant": "a"})
+    assert sync() == "ran"
+
+
+def test_bound_task_of_celery_needs_no_ignore(name):
+    @Celery(set_as_current=False).task(bind=True, autoretry_for=[OSError])
+    @once_per("1h", name)
+    def report(self):
+        return self.request.id
+
+    assert [report.apply(task_id=one).get() for one in ("first", "second")] == ["first", None]
+
+
+def test_ambiguous_name_is_refused_only_when_other_values_give_it_in_the_period(name, clock, caplog):
     sync = once_per("1h", name + "-{region}-{tenant}")(lambda region, tenant: "ran")
-    assert [sync("eu-west", "a"), sync("eu-west", "a")] == ["ran", None]
-    names(*logged(caplog, logging.WARNING), "separate the fields")
-    with raises(ConfigError, "separate the fields"):
+    assert [sync("eu-west", "a"), sync("eu-west", "a"), sync("eu-west", "b")] == ["ran", None, "ran"]
+    assert logged(caplog, logging.WARNING, 0) == []
+    with raises(ConfigError, "'eu-west'", "'west-a'", "separate the fields"):
         sync("eu", "west-a")
+    clock.now_s += HOUR_S
+    assert sync("eu", "west-a") == "ran"
 
 
 class Tenant:
@@ -583,18 +595,50 @@ def closure(tenant):
         pytest.param(lambda tenant: Tenant(tenant).sync, id="method"),
     ],
 )
-def test_copy_of_a_job_with_other_values_is_never_skipped_in_silence(name, caplog, job_for):
-    first, *others = [once_per("1h", name)(job_for(tenant)) for tenant in "abc"]
+def test_second_copy_of_a_job_is_refused_at_its_call(name, job_for):
+    first, second = [once_per("1h", name)(job_for(tenant)) for tenant in "ab"]
     assert first() is not None
-    assert (first(), logged(caplog, logging.WARNING, 0)) == (None, [])
-    assert [other() for other in others] == [None, None]
-    [warning] = logged(caplog, logging.WARNING)
-    names(warning, name, "closure", "name of its own")
+    with raises(ConfigError, name, "its own name"):
+        second()
+    assert first() is None
 
 
-def test_copy_of_a_job_with_the_same_values_is_skipped_without_a_warning(name, caplog):
-    copies = [once_per("1h", name)(closure("".join(letters))) for letters in (["a", "b"], ["a", "b"])]
-    assert ([copy() for copy in copies], logged(caplog, logging.WARNING, 0)) == (["ab", None], [])
+def test_of_concurrent_calls_of_copies_one_runs_and_all_others_raise(name):
+    with ThreadPoolExecutor(4) as pool:
+        calls = [pool.submit(once_per("1h", name)(closure(tenant))) for tenant in range(4)]
+    assert sorted(type(one.exception()).__name__ for one in calls) == ["ConfigError"] * 3 + ["NoneType"]
+
+
+def test_job_may_be_defined_again_for_each_tick_and_decorated_again_for_each_call(name, clock):
+    for tenant in (Tenant("a"), Tenant("b")):
+        clock.now_s += HOUR_S
+        assert [once_per("1h", name)(tenant.sync)() for _ in range(2)] == [tenant.name, None]
+
+
+def test_method_runs_for_each_object_or_once_for_all(name):
+    class Shop(Tenant):
+        @once_per("1h", name + "-{self.name}")
+        def each(self):
+            return self.name
+
+        @once_per("1h", name, ignore=["self"])
+        def one(self):
+            return self.name
+
+    assert [(shop.each(), shop.one()) for shop in map(Shop, "aba")] == [("a", "a"), ("b", None), (None, None)]
+
+
+def test_job_of_a_reloaded_module_is_the_same_job(name, tmp_path, monkeypatch):
+    text = f"from leaderlease import once_per\n@once_per('1h', {name!r})\ndef report(): return 'ran'\n"
+    (tmp_path / "reloaded_jobs.py").write_text(text)
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.import_module("reloaded_jobs")
+    try:
+        assert module.report() == "ran"
+        (tmp_path / "reloaded_jobs.py").write_text("# An edit moves the job.\n" + text)
+        assert importlib.reload(module).report() is None
+    finally:
+        del sys.modules[module.__name__]
 
 
 def test_second_function_with_the_same_fields_or_the_filled_name_is_refused(name):
@@ -619,16 +663,19 @@ def test_failure_concerns_only_its_period_and_the_process_that_has_raised(job, c
 
 
 def test_quorum_of_a_test_knows_no_earlier_call_and_stages_filled_names(name):
-    sync = once_per("1h", name + "-{tenant}")(lambda tenant, day, work: work())
+    def new_job():
+        return once_per("1h", name + "-{tenant}", ignore=["work"])(lambda tenant, work: work())
+
     with pytest.raises(OSError):
-        sync("a", 1, fail(OSError()))
+        new_job()("a", fail(OSError()))
+    sync = new_job()
     with Quorum() as quorum:
         with quorum.held_elsewhere(f"{name}-a"):
-            assert sync("a", 2, never) is None
+            assert sync("a", never) is None
         with pytest.raises(OSError):
-            sync("a", 3, fail(OSError()))
+            sync("a", fail(OSError()))
         with quorum.outage(), pytest.raises(JobFailed):
-            sync("a", 3, never)
+            sync("a", never)
 
 
 PROGRAM = """
@@ -694,7 +741,7 @@ def test_unreachable_quorum_gets_a_warning_and_then_an_error(name, caplog):
 def test_wrapped_runs_the_job_without_a_quorum(name, monkeypatch):
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", "not an endpoint")
 
-    @once_per("1h", name)
+    @once_per("1h", name, ignore=["day", "is_dry"])
     def plain(day: int, *, is_dry: bool = False):
         """Send it."""
         current_run().check(need="1h")
@@ -728,7 +775,12 @@ def test_period_out_of_range_is_refused_at_once(period):
 
 @pytest.mark.parametrize(
     ("field", "options"),
-    [("lease", {"name": "report"}), ("at_most_once", {"at_most_once": "no"}), ("endpoint", {"endpoints": "a:b"})],
+    [
+        ("lease", {"name": "report"}),
+        ("at_most_once", {"at_most_once": "no"}),
+        ("endpoint", {"endpoints": "a:b"}),
+        ("ignore", {"ignore": "ctx"}),
+    ],
 )
 def test_other_bad_arguments_are_refused_at_once(field, options):
     with raises(ConfigError, field):
@@ -751,7 +803,6 @@ def test_function_that_the_scheduler_already_has_is_refused(name):
 
 
 def test_task_of_celery_and_periodic_task_of_huey_are_refused(name):
-    from celery import Celery
     from huey import MemoryHuey, crontab
 
     huey = MemoryHuey()

@@ -64,3 +64,31 @@ def test_names_are_remembered_up_to_a_limit(monkeypatch):
     assert list(names._definitions) == [NAME]
     with raises(ConfigError, NAME):
         names.claim(NAME, print)
+
+
+def test_one_def_that_is_loaded_twice_does_the_same_work():
+    reloaded = defined("\n\ndef job(): return 1")
+    reloaded.__globals__["__spec__"] = object()
+    for again in (reloaded, defined(), defined(module="__main__"), defined("\ndef job(): pass", file="<cell 2>")):
+        assert names.Origin(wrapped(again)).is_same(names.Origin(defined()))
+
+
+FACTORY = "def new(tenant):\n def job(): tenant\n return job\njob = new({})"
+PAIR = "jobs = []\n{}\njob = jobs"
+
+
+@pytest.mark.parametrize(
+    "pair",
+    [
+        pytest.param(defined(PAIR.format("for _ in 'ab':\n def job(): pass\n jobs += [job]")), id="loop"),
+        pytest.param(defined(PAIR.format("def job(): pass\njobs += [job]\n" * 2)), id="two with one title"),
+        pytest.param([defined(FACTORY.format(tenant)) for tenant in (1, 2)], id="factory of a reloaded module"),
+        pytest.param([wrapped(one) for one in [defined()] * 2], id="two wrappers"),
+        pytest.param([defined(), defined("def other(): pass\njob = other")], id="another title"),
+        pytest.param([[].clear, [].clear], id="methods of equal objects"),
+    ],
+)
+def test_other_copies_of_a_function_may_do_other_work(pair):
+    first, second = map(names.Origin, pair)
+    assert first.is_same(first)
+    assert not first.is_same(second)
