@@ -3,6 +3,7 @@
 import json
 import sys
 import time
+from contextlib import suppress
 
 import leaderlease
 from leaderlease import blocking
@@ -21,8 +22,9 @@ def report() -> leaderlease.Run:
 # An earlier run of this program may have finished the current period, and a call gives up after one period.
 runs: list[leaderlease.Run] = []
 while len(runs) < 2:
-    if run := report():
-        runs.append(run)
+    with suppress(leaderlease.QuorumUnavailable, TimeoutError):
+        if run := report():
+            runs.append(run)
     time.sleep(0.1)
 first, second = runs
 assert first.period < second.period

@@ -19,10 +19,14 @@ def quorum() -> str:
     return os.environ.get(VARIABLE, "")
 
 
-def shortened(wait_s: float, name: str) -> float:
-    """Return how long to wait for the lease ``name`` or for the quorum. Outside a test, that is ``wait_s``."""
+def is_staged(name: str) -> bool:
+    """Return whether a test has taken the lease ``name`` or the quorum away on purpose."""
     if path := os.environ.get(VARIABLE):
         with suppress(OSError):
-            if not {name, OUTAGE}.isdisjoint(Path(path).read_text("utf-8").splitlines()):
-                return min(wait_s, WAIT_S)
-    return wait_s
+            return not {name, OUTAGE}.isdisjoint(Path(path).read_text("utf-8").splitlines())
+    return False
+
+
+def shortened(wait_s: float, name: str) -> float:
+    """Return how long to wait for the lease ``name`` or for the quorum. Outside a test, that is ``wait_s``."""
+    return min(wait_s, WAIT_S) if is_staged(name) else wait_s

@@ -33,11 +33,14 @@ from leaderlease import (
     JobFailed,
     LeaseLost,
     LeaseRefused,
+    QuorumUnavailable,
     blocking,
+    connect,
     current_run,
     once_per,
 )
 from leaderlease.client.jobs import call_history, job_call
+from leaderlease.client.queries import raise_record
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.testing import Quorum
 from support.durations import LONG_LEASE
@@ -731,11 +734,60 @@ def test_job_that_an_exit_ends_is_taken_over(name, place):
 # --- without a quorum ---
 
 
-def test_unreachable_quorum_gets_a_warning_and_then_an_error(name, caplog):
+def test_unreachable_quorum_gets_a_warning_and_then_raises(job, name, caplog):
     (port,) = free_ports(1)
-    assert once_per("1s", name, endpoints=f"127.0.0.1:{port}")(never)() is None
+    with raises(QuorumUnavailable, name, str(port)):
+        job(period="1s", endpoints=f"127.0.0.1:{port}")(never)
     names(*logged(caplog, logging.WARNING), name, str(port))
-    names(*logged(caplog, logging.ERROR), name, str(port))
+    assert logged(caplog, logging.ERROR, 0) == []
+
+
+@pytest.mark.parametrize("cause", ["Paused", pytest.param("NotDeclared", marks=pytest.mark.slow)])
+def test_call_that_a_paused_or_withdrawn_lease_has_kept_from_running_raises(admin, cause):
+    lease = f"shop/stopped-{next(NUMBERS)}"
+    admin.declare(lease, duration=LONG_LEASE, mode="Paused")
+    if cause == "NotDeclared":
+        admin.withdraw(lease)
+    with raises(LeaseRefused, lease) as caught:
+        once_per("1s", lease)(never)()
+    assert caught.value.cause == cause
+
+
+def test_call_that_has_waited_in_vain_returns_none_only_if_its_own_period_runs(name, clock, caplog):
+    @once_per("1s", name, ignore=["work"])
+    def report(work):
+        work()
+
+    def call_meanwhile():
+        with ThreadPoolExecutor(1) as pool:
+            assert pool.submit(report, never).result() is None
+            names(*logged(caplog, logging.WARNING), name, "gives up")
+            clock.now_s += 1
+            with raises(TimeoutError, name):
+                pool.submit(report, never).result()
+        ended.append(True)
+
+    ended = []
+    report(call_meanwhile)
+    assert ended
+
+
+@pytest.mark.slow
+def test_call_that_loses_the_quorum_during_the_run_of_another_raises(name, tmp_path):
+    """That run loses its lease too, and this call would have had to take over."""
+    with LocalQuorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as client, ThreadPoolExecutor() as pool:
+        client.declare("shop/jobs", keys=True, duration=LONG_LEASE)
+        client.acquire(name, "other")
+        asyncio.run(record_start(quorum.endpoints, name, TICK_S))
+        waiting = pool.submit(once_per("8s", name, endpoints=quorum.endpoints)(never))
+        until("the call waits", lambda: client.get(name).candidates)
+        quorum.kill(quorum.nodes[0])
+        assert isinstance(waiting.exception(), QuorumUnavailable)
+
+
+async def record_start(endpoints, name, start_s):
+    async with connect(endpoints) as client:
+        await raise_record(client, name, start_s=start_s, step=1, timeout_s=PATIENCE_S)
 
 
 def test_wrapped_runs_the_job_without_a_quorum(name, monkeypatch):
