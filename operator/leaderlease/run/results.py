@@ -4,6 +4,8 @@ import signal
 from collections.abc import Set
 from typing import Final
 
+from leaderlease.run.signals import ENDING
+
 SIGNAL_CODES: Final = frozenset(range(128 + 1, 128 + 32)) - {128 + signal.SIGPIPE}
 """The exit codes after an ordinary signal. A shell also reports them for a child that was killed.
 
@@ -22,7 +24,7 @@ def interruption(code: int, *, lost: str, signals: Set[signal.Signals], has_star
         return "the command could not be started"
     if lost:
         return "the command was stopped, because its term has ended"
-    # A terminal sends SIGWINCH whenever its size changes.
-    if names := sorted(number.name for number in signals if number is not signal.SIGWINCH):
+    # The others ask for a reload or a report, and a command that handles them continues.
+    if names := sorted(number.name for number in ENDING & signals):
         return f"the command has exited with {code} after {', '.join(names)}"
     return f"the command has exited with {code}, which stands for signal {code - 128}" if code in SIGNAL_CODES else ""

@@ -17,7 +17,7 @@ from support.wrappers import SHELL, Runs, end, next_line
 
 DAY_S = 86_400
 DAILY = ("--quiet", "--once-per", "24h")
-OBEYS = 'trap "exit 0" TERM HUP; echo began; sleep 600 & wait'
+OBEYS = 'trap "exit 0" TERM QUIT; echo began; sleep 600 & wait'
 
 
 @pytest.fixture(autouse=True)
@@ -46,7 +46,7 @@ def test_failure_has_its_exit_code_and_the_others_exit_with_1(runs: Runs) -> Non
 
 @pytest.mark.parametrize(
     ("how", "code"),
-    [("SIGTERM", 0), pytest.param("SIGHUP", 0, marks=pytest.mark.slow), ("step down", 76)],
+    [("SIGTERM", 0), pytest.param("SIGQUIT", 0, marks=pytest.mark.slow), ("step down", 76)],
 )
 def test_command_that_obeys_a_signal_is_unfinished_and_a_waiting_wrapper_takes_over(runs: Runs, how, code) -> None:
     first = runs.start(*SHELL, OBEYS, options=DAILY)
@@ -61,6 +61,14 @@ def test_command_that_obeys_a_signal_is_unfinished_and_a_waiting_wrapper_takes_o
     found, _, err = end(first)
     assert found == code
     names(err, "unfinished")
+
+
+def test_command_that_handles_a_reload_and_succeeds_is_not_repeated(runs: Runs) -> None:
+    first = runs.start(*SHELL, OBEYS.replace("QUIT", "HUP"), options=DAILY)
+    next_line(first)
+    first.send_signal(signal.SIGHUP)
+    assert end(first) == (0, "", "")
+    assert call(runs, "echo again") == (0, "", "")
 
 
 def test_j3_command_that_obeys_a_signal_to_all_processes_is_unfinished(runs: Runs) -> None:

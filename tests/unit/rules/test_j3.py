@@ -105,13 +105,16 @@ def test_j3_command_that_a_signal_has_killed_has_no_result(number: signal.Signal
     assert not is_result(128 + number)
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1])
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT])
 def test_j3_command_has_no_result_after_a_signal_was_passed_on(number: signal.Signals) -> None:
     assert not is_result(0, number)
 
 
-def test_j3_resized_terminal_does_not_repeat_a_command() -> None:
-    assert is_result(0, signal.SIGWINCH)
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH])
+def test_j3_signal_that_asks_for_no_end_does_not_repeat_a_command(number: signal.Signals) -> None:
+    assert is_result(0, number)
+    assert is_result(1, number)
+    assert not is_result(0, number, signal.SIGTERM)
 
 
 def test_j3_command_that_was_stopped_or_never_started_has_no_result() -> None:
