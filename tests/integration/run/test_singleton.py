@@ -186,6 +186,12 @@ def test_bad_variable_is_named(runs: Runs, container: Make, variable: str, word:
     names(err, f"LEADERLEASE_{variable}", word)
 
 
+def test_field_in_the_name_of_a_job_is_refused(runs: Runs, container: Make) -> None:
+    code, _, err = end(start(runs, container(), LEADERLEASE_LEASE="shop/jobs/${TENANT}", LEADERLEASE_ONCE_PER="1h"))
+    assert code == 2
+    names(err, "LEADERLEASE_LEASE", "${TENANT}", "{{")
+
+
 def test_misspelt_variable_is_refused_in_the_log_format(runs: Runs, container: Make) -> None:
     variables = {"LEADERLEASE_LEASE": "", "LEADERLEASE_LEAS": runs.lease, "LEADERLEASE_LOG_FORMAT": "json"}
     code, _, err = end(start(runs, container(), **variables))

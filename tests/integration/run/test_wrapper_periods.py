@@ -9,9 +9,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from leaderlease.base.parsing.names import stored_name
 from support.durations import SHORT_LEASE
 from support.program import free_ports
 from support.refusals import names
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 from support.wrappers import SHELL, Runs, end, next_line
 
@@ -154,6 +156,24 @@ def test_wrapper_waits_for_the_result_of_a_command_that_may_start_at_most_once(r
     until("the second waits", lambda: runs.ask(lambda client: client.get(runs.lease)).candidates)
     gate.touch()
     assert end(second) == (0, "", "")
+
+
+@pytest.mark.parametrize("key", first_in_ci(["sync-{tenant}", "a}", "{{{a}}"]))
+def test_single_brace_in_the_name_of_a_job_is_refused(runs: Runs, key: str) -> None:
+    runs.lease += f"/{key}"
+    code, out, err = call(runs, "echo ran")
+    assert (code, out) == (2, "")
+    names(err, "--lease", key, "{{ or }}")
+
+
+@pytest.mark.slow
+def test_doubled_braces_of_a_job_name_the_key_that_has_single_ones_in_other_commands(runs: Runs) -> None:
+    runs.declare(keys=True)
+    runs.lease += "/{a}"
+    expected = (0, stored_name(runs.lease) + "\n", "")
+    assert end(runs.start(*SHELL, "echo $LEASE_NAME", options=("--quiet",))) == expected
+    runs.lease = runs.lease.replace("{a}", "{{a}}")
+    assert call(runs, "echo $LEASE_NAME") == expected
 
 
 @pytest.mark.parametrize(
