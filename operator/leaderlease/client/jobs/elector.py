@@ -11,6 +11,7 @@ from leaderlease.client import arguments, callbacks
 from leaderlease.client.blocking.client import Client, ConnectOptions
 from leaderlease.client.blocking.lease import Lease
 from leaderlease.client.identity import default_identity
+from leaderlease.client.jobs import task_queues
 from leaderlease.client.jobs.bare_functions import hide_from_job_stores, is_queued_task, is_scheduled
 from leaderlease.client.jobs.elector_campaign import ElectorCampaign
 from leaderlease.client.queries import Duration
@@ -148,6 +149,7 @@ class Elector:
 
         - ``ConfigError`` without :meth:`start` in this process, for a permanent lock, or if the function returns a
           generator, a coroutine or a future.
+        - ``ConfigError`` on a standby, if a task queue has delivered the call. The task would otherwise be lost.
         - ``LeaseRefused`` while the lease is not declared, or excludes this candidate.
         - ``LeaseLost`` if a running job makes the call after a loss.
 
@@ -158,20 +160,31 @@ class Elector:
         name = getattr(function, "__qualname__", type(function).__qualname__)
         self._refuse_if_scheduled(function, name)
 
+        def refuse_if_delivered(args: tuple[object, ...]) -> None:
+            if task_queues.is_delivered(wrapper, args):
+                raise ConfigError(
+                    f"{self._name}: the queue has given {name} to a standby, so the task has not run; remove `only`, "
+                    "and for a periodic task, use once_per"
+                )
+
         def call(*args: P.args, **kwargs: P.kwargs) -> object:
             candidate = self._started()
             candidate.wait_for_answer()
             with candidate.admit(name, None) as is_admitted:
-                return callbacks.finished_job(name, function(*args, **kwargs)) if is_admitted else None
+                if is_admitted:
+                    return callbacks.finished_job(name, function(*args, **kwargs))
+            refuse_if_delivered(args)
+            return None
 
         async def call_async(*args: P.args, **kwargs: P.kwargs) -> object:
             candidate = self._started()
             loop = callbacks.calling_loop(name)
             await candidate.await_answer()
             with candidate.admit(name, loop) as is_admitted:
-                if not is_admitted:
-                    return None
-                return callbacks.finished_job(name, await function(*args, **kwargs), is_awaited=True)
+                if is_admitted:
+                    return callbacks.finished_job(name, await function(*args, **kwargs), is_awaited=True)
+            refuse_if_delivered(args)
+            return None
 
         wrapper = wraps(function)(call_async if callbacks.is_async(function) else call)
         hide_from_job_stores(wrapper, function, decorator="only")
