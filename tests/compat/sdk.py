@@ -3,6 +3,7 @@
 import inspect
 import json
 from collections.abc import Callable
+from datetime import datetime
 from typing import Any, Protocol, get_origin, is_typeddict
 
 from compat.promises import Problems
@@ -34,6 +35,8 @@ def fields(value: Any) -> Any:
         return [fields(inner) for inner in value]
     if value is None or isinstance(value, str | int | float | dict):
         return value
+    if isinstance(value, datetime):
+        return value.isoformat()
     return {name: fields(inner) for name, inner in _attributes(value).items()}
 
 

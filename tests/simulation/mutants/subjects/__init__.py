@@ -4,6 +4,7 @@ from simulation.mutants.subjects import (
     applications,
     ballots,
     disks,
+    dropped_calls,
     due_ticks,
     elector,
     endpoint,
@@ -39,6 +40,7 @@ MUTANTS = tuple(
         write_gate,
         jobs,
         due_ticks,
+        dropped_calls,
         slow_networks,
     )
     for mutant in subject.MUTANTS
