@@ -57,3 +57,9 @@ def test_call_waits_until_3_s_before_the_next_tick_and_for_at_most_a_day(schedul
 )
 def test_tick_when_the_clocks_change(expression: str, zone: str, call: str, tick: str) -> None:
     assert Cron(expression, ZoneInfo(zone)).tick_at(unix(call)).start_s == unix(tick)
+
+
+@pytest.mark.parametrize("schedule", [Cron("* * * * *", UTC), Length(60)])
+def test_tick_begins_at_its_whole_second(schedule: Cron | Length) -> None:
+    assert schedule.around(MONDAY_S - 0.001) == (MONDAY_S - 60, MONDAY_S)
+    assert schedule.around(MONDAY_S) == schedule.around(MONDAY_S + 59.999) == (MONDAY_S, MONDAY_S + 60)
