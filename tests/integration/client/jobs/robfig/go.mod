@@ -1,0 +1,5 @@
+module leaderlease.dev/robfig
+
+go 1.27.0
+
+require github.com/robfig/cron/v3 v3.0.1
