@@ -198,12 +198,7 @@ paths:
               required: [name]
               additionalProperties: false
               properties:
-                name:
-                  type: string
-                  description: >-
-                    The key is any text of 1 to 512 bytes, without control characters or outer white space. A set that
-                    has the name of one of the sidecar's namespaces takes only `namespace/set/key`.
-                  examples: [jobs/report-42, shop/jobs/ann@example.org]
+                name: {$ref: "#/components/schemas/Key"}
                 wait:
                   type: [string, number, "null"]
                   default: 0
@@ -283,6 +278,137 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/Error", description: This sidecar has no `--locks`.}
         "410": {$ref: "#/components/responses/Error", description: "The lock had already ended, or the id is unknown."}
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/jobs/next:
+    post:
+      operationId: nextJobTurn
+      summary: Start the due tick of a scheduled job, or learn when to ask again
+      description: >-
+        Every replica asks in a loop, and one of them gets each tick. Allow 60 s for the answer. After an error, report
+        it, and ask again after 1 to 5 s. A caller that disconnects before the answer holds no lock, but may have used
+        up one start of the tick.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name, schedule, age_ms]
+              additionalProperties: false
+              properties:
+                name: {$ref: "#/components/schemas/Key"}
+                schedule:
+                  type: [string, number]
+                  description: >-
+                    A cron expression, or a length from `1s` to `28d`. An expression may have a sixth, leading field `0`.
+                  examples: ["30 2 * * mon-fri", 10m]
+                age_ms:
+                  type: number
+                  minimum: 0
+                  maximum: 1000000000000
+                  description: >-
+                    How long this process has had the job, by a monotonic clock. A new job runs only the ticks within
+                    that time.
+                timezone:
+                  type: [string, "null"]
+                  description: The zone of a cron expression. It is required unless that restricts only the minute.
+                  examples: [Europe/Berlin]
+                max_delay:
+                  type: [string, number, "null"]
+                  description: >-
+                    How long after its tick a run may start, as `5m` or in seconds. At least 1 s. By default, until the
+                    next tick.
+                at_most_once:
+                  type: boolean
+                  default: false
+                  description: If true, nobody takes over an interrupted run. Otherwise a tick starts up to three times.
+      responses:
+        "200":
+          description: >-
+            The start is recorded. Refresh the lock, run the job, send its result to `/v1/jobs/finish`, and release the
+            lock. A release without a result lets another caller take over. A failed health check does not end this lock.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, tick, attempt, term, remaining_ms]
+                properties:
+                  id: {type: string, description: The secret for refreshing and releasing the lock of this run.}
+                  tick: {$ref: "#/components/schemas/Tick"}
+                  attempt: {type: integer, minimum: 1, maximum: 3, description: It is above 1 in a takeover.}
+                  term: {$ref: "#/components/schemas/Term", description: The fencing token of this job.}
+                  remaining_ms: {$ref: "#/components/schemas/LockTime"}
+        "202":
+          description: The caller has nothing to run now.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [sleep_ms]
+                properties:
+                  sleep_ms:
+                    type: integer
+                    minimum: 1
+                    maximum: 86400000
+                    description: When to ask again. Check the wall clock every 5 s meanwhile, because it can jump.
+        "400": {$ref: "#/components/responses/Error", description: The body is invalid. The error names the field.}
+        "403": {$ref: "#/components/responses/JobRefused"}
+        "404": {$ref: "#/components/responses/Error", description: "`--locks` does not name that lease."}
+        "429":
+          $ref: "#/components/responses/Error"
+          description: >-
+            The sidecar has 1,000 runs, or 1,000 unanswered requests to this route. It allows fewer requests if it may
+            open fewer than 4,512 files.
+        "503":
+          $ref: "#/components/responses/Error"
+          description: >-
+            No majority answered. Or a tick is due, but the pod is ending or does not pass its health check, which uses
+            up no start.
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/jobs/finish:
+    post:
+      operationId: finishJobRun
+      summary: Record the result of a run, so that nobody repeats its tick
+      description: >-
+        It does not release the lock. `succeeded` is accepted with any `id`, so that it survives a restart of the
+        sidecar, and it replaces `failed`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name, tick, id, result]
+              additionalProperties: false
+              properties:
+                name: {$ref: "#/components/schemas/Key"}
+                tick: {$ref: "#/components/schemas/Tick"}
+                id: {type: string, description: The `id` of the run.}
+                result: {type: string, enum: [succeeded, failed]}
+      responses:
+        "200":
+          description: The tick has a result. A repetition is harmless.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [recorded]
+                properties:
+                  recorded: {type: boolean, const: true}
+        "400": {$ref: "#/components/responses/Error", description: The body is invalid. The error names the field.}
+        "403": {$ref: "#/components/responses/JobRefused"}
+        "404": {$ref: "#/components/responses/Error", description: "`--locks` does not name that lease."}
+        "409": {$ref: "#/components/responses/Error", description: That tick is not the latest one that has started.}
+        "410":
+          $ref: "#/components/responses/Error"
+          description: "`failed` came after the lock ended or a refresh was refused, so the run counts as interrupted."
+        "503":
+          $ref: "#/components/responses/Error"
+          description: >-
+            No majority answered, or this route has as many unanswered requests as `/v1/jobs/next` may have. Send the
+            request again, for up to 30 s.
         default: {$ref: "#/components/responses/Error"}
 
   /v1/shards/{name}:
@@ -376,7 +502,7 @@ components:
       in: query
       description: The only term that this request may end. If the body also names one, they must be equal.
       schema: {$ref: "#/components/schemas/Term"}
-    LockId: {name: id, in: path, required: true, description: The `id` of a lock., schema: {type: string}}
+    LockId: {name: id, in: path, required: true, description: The `id` of a lock or a run., schema: {type: string}}
 
   requestBodies:
     Successor:
@@ -471,6 +597,11 @@ components:
       description: >-
         The port is read-only, or a browser sent the request from another site or with a foreign Host header. Pages on
         localhost are allowed. A request counts as a browser's if it has an Origin, Referer or Sec-Fetch-Site header.
+    JobRefused:
+      $ref: "#/components/responses/Error"
+      description: >-
+        As for a lock. The nodes also refuse a new job in a set that has 1,000, and a tick that is more than 300 s ahead
+        of their clocks.
     NoHolder:
       $ref: "#/components/responses/Error"
       description: Nobody holds the lease, or not in the term that the request names. Without a term, the one that this sidecar reports has ended.
@@ -483,6 +614,13 @@ components:
   schemas:
     LeaseName: {type: string, description: Namespace and name., examples: [shop/billing]}
     Term: {type: integer, format: int64, minimum: 0}
+    Key:
+      type: string
+      description: >-
+        The key is any text of 1 to 512 bytes, without control characters or outer white space. A set that has the name
+        of one of the sidecar's namespaces takes only `namespace/set/key`.
+      examples: [jobs/report-42, shop/jobs/ann@example.org]
+    Tick: {type: integer, format: int64, minimum: 1, description: "The time for which a run is scheduled, in Unix seconds."}
     LockTime:
       type: integer
       format: int64

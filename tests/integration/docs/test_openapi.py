@@ -123,8 +123,8 @@ def check_shards(quorum: LocalQuorum, sidecars: Sidecars, expect: Callable[..., 
 
 
 def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: Sidecars) -> None:
-    # sidecar/api/test_locks.py compares the answers about locks with the document.
-    paths = [path for path in METHODS if not path.startswith("/v1/locks")]
+    # sidecar/api/test_locks.py and test_jobs.py compare their answers with the document.
+    paths = [path for path in METHODS if not path.startswith(("/v1/locks", "/v1/jobs"))]
     unseen = {(path, int(status)) for path in paths for status in responses(path) if status != "default"}
 
     def expect(

@@ -57,11 +57,15 @@ PATHS = (
     "/v1/leases/jobs/a%ff/verify",
     "/v1/leases/shop/queues/0/verify",
     "/v1/leases/queues/release",
+    "/v1/jobs/next",
+    "/v1/jobs/finish",
 )
 BODIES = (b"", b"{}", b'{"successor": "pod-b"}', b'{"successor": 3}', b"[]", b"\xff", b'{"other": 1}', b"   ")
 SET_REQUESTS = (
     ("/v1/locks", {"name": "jobs/a", "wait": "0s"}),
     ("/v1/leases/queues/release", {"shard": 0, "term": 1}),
+    ("/v1/jobs/next", {"name": "jobs/b", "schedule": "0 2 * * *", "age_ms": 0, "timezone": "UTC", "max_delay": "1d"}),
+    ("/v1/jobs/finish", {"name": "jobs/b", "tick": 1, "id": "x", "result": "failed"}),
 )
 QUERIES = ("", "term=1", "term=0", "term=9999999999999999", "lease=first", "lease=x", "successor=pod-b", "term=\u0661")
 
@@ -269,7 +273,7 @@ def _field_to_set(world: Served, source: Source) -> None:
     content = msgspec.json.decode(answer)
     assert status < 400 or content.get("error"), (request, answer)
     if "id" in content:
-        release = sound_request("POST", f"{path}/{content['id']}/release", {}, b"")
+        release = sound_request("POST", f"/v1/locks/{content['id']}/release", {}, b"")
         assert world.run(answer_to_request(world.api, release))[0] in (200, 202, 410), request
 
 
@@ -281,5 +285,5 @@ SAMPLES = (
     *(bytes([2, 0, 0, 0, 0, 0, 0, number, number]) + _REQUEST * 2 for number in range(len(METHODS) - 2)),
     *(bytes([3, number % 5, number, number % len(BODIES)]) + bytes(20) for number in range(len(PATHS))),
     *(bytes([3, 2, 5 + number % 3, number, 0, 0, number]) + bytes(20) for number in range(len(BODIES))),
-    *(bytes([4, number % 2, number // 2, 0, 6]) + bytes(20) for number in range(4)),
+    *(bytes([4, kind, field, 0, 6]) + bytes(20) for kind in range(len(SET_REQUESTS)) for field in range(2)),
 )

@@ -74,7 +74,8 @@ def terminate(sidecar: Sidecar) -> None:
 
 def is_held(nodes: LocalQuorum, name: str) -> bool:
     with blocking.connect(nodes.endpoints) as client:
-        return client.get(f"test/{name}").holder is not None
+        info = client.get(f"test/{name}")
+    return info is not None and info.holder is not None
 
 
 def declare(nodes: LocalQuorum, name: str) -> None:
