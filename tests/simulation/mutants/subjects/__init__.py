@@ -16,6 +16,7 @@ from simulation.mutants.subjects import (
     outcomes,
     recovery,
     sets_at_nodes,
+    sidecar_jobs,
     sidecar_shards,
     slow_networks,
     write_gate,
@@ -41,6 +42,7 @@ MUTANTS = tuple(
         jobs,
         due_ticks,
         dropped_calls,
+        sidecar_jobs,
         slow_networks,
     )
     for mutant in subject.MUTANTS
