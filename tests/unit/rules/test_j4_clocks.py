@@ -1,21 +1,21 @@
-"""A node whose wall clock differs from the majority's neither records a period nor refuses one (J4)."""
+"""A period needs a majority of the clocks, and a node with a wrong clock neither records nor refuses one (J4)."""
 
 import asyncio
 from typing import Any
 
 import pytest
 
-from leaderlease import LeaderLeaseError
+from leaderlease import LeaderLeaseError, QuorumUnavailable
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
 from leaderlease.node.engine.requests.wall_clocks import ANSWER_MAX_MS, STARTING_MS, wrong_clocks
-from leaderlease.paxos.messages import Peeked, Ping, Pong, Prepare
+from leaderlease.paxos.messages import Peeked, Ping, Pong
 from leaderlease.wire import session as wire
-from leaderlease.wire.session.job_records import NO_STEP, SUCCEEDED, JobRecord
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from support.core import ALICE
 from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Client, Cluster, of_kind
-from support.refusals import refused
+from support.refusals import names, refused
 from support.served import BALANCER, endpoint, simulate
 
 YEAR_S = 365 * 86_400
@@ -144,29 +144,16 @@ def test_j4_node_notices_a_jump_of_its_clock_and_the_correction_without_a_ping()
     assert ask(cluster, 1) == STARTED
 
 
-def test_j4_clock_that_jumps_during_a_request_writes_no_time_of_success() -> None:
+def test_j4_clock_that_jumps_during_a_request_writes_the_time_of_the_majority() -> None:
     cluster = measured({})
     ask(cluster, 1)
     cluster.holds = of_kind(Peeked)
-    client = send(cluster, SUCCEEDED)
+    send(cluster, SUCCEEDED)
     cluster.run()
     cluster.ahead_ms["1"] = YEAR_MS
     cluster.let_through()
-    cluster.run(ANSWER_MS)
-    assert (observe(cluster), is_sent_away(client)) == (STARTED, True)
-
-
-def test_j4_clock_that_jumps_after_a_failed_write_leaves_its_outcome_unknown() -> None:
-    cluster = measured({})
-    cluster.holds = of_kind(Prepare, source="1")
-    client = send(cluster, 2)
     cluster.run()
-    assert ask(cluster, 1, at=2) == STARTED
-    cluster.ahead_ms["1"] = YEAR_MS
-    cluster.let_through()
-    cluster.run(1_000)
-    failed, farewell = client.inbox
-    assert (failed.code, type(farewell)) == ("unknown", wire.GoAway)
+    assert observe(cluster) == JobRecord(START_S, SUCCEEDED, succeeded_s=1_003)
 
 
 def test_j4_node_compares_the_clocks_again_before_it_refuses() -> None:
@@ -187,11 +174,67 @@ def test_j4_answer_that_was_long_on_its_way_makes_no_clock_wrong() -> None:
     assert ask(cluster, 1) == STARTED
 
 
-@pytest.mark.parametrize(("size", "ahead_ms"), [(1, {}), (2, {"2": YEAR_MS}), (3, {"2": YEAR_MS, "3": LATE_MS})])
-def test_j4_without_other_agreeing_clocks_a_node_uses_its_own(size: int, ahead_ms: dict[str, int]) -> None:
+@pytest.mark.parametrize(("size", "ahead_ms"), [(1, {}), (3, {"2": YEAR_MS, "3": LATE_MS})])
+def test_j4_clocks_need_not_agree_to_allow_or_refuse_a_period(size: int, ahead_ms: dict[str, int]) -> None:
     cluster = measured(ahead_ms, size)
-    refused(ask(cluster, 1, start_s=cluster.now_ms // 1_000 + AHEAD_MAX_S + 1), "invalid", "clock")
+    refused(ask(cluster, 1, start_s=cluster.now_ms // 1_000 + AHEAD_MAX_S + 1), "invalid", ("301 s", "clock"))
     assert ask(cluster, 1) == STARTED
+
+
+def beside_dead_members(cluster: Cluster, ahead_ms: dict[str, int], *, dead: str = "3") -> Cluster:
+    """Crash some members, and restart the others with these clocks. So nobody knows the clocks of the dead ones."""
+    for member in dead:
+        cluster.crash(member)
+    cluster.ahead_ms = ahead_ms
+    for member in sorted(cluster.nodes.keys() - set(dead)):
+        cluster.restart(member)
+    cluster.run(STARTING_MS)
+    return cluster
+
+
+@pytest.mark.parametrize(("size", "dead", "wrong"), [(3, "3", "1"), (2, "", "1"), (5, "45", "1"), (5, "45", "12")])
+def test_j4_minority_of_clocks_that_are_ahead_records_no_period(size: int, dead: str, wrong: str) -> None:
+    cluster = beside_dead_members(Cluster(size), dict.fromkeys(wrong, YEAR_MS), dead=dead)
+    for at in (1, 2):
+        check_sent_away(cluster, start_s=START_S + YEAR_S, at=at)
+    assert ask(cluster, 1) == STARTED
+
+
+@pytest.mark.parametrize("at", [1, 2])
+def test_j4_late_clock_beside_a_dead_member_is_named_and_delays_a_period_until_that_member_is_back(at: int) -> None:
+    cluster = beside_dead_members(Cluster(), {"2": LATE_MS})
+    client = send(cluster, 1, at=at)
+    cluster.run(ANSWER_MS)
+    assert is_sent_away(client)
+    names(client.inbox[0].text, "557 s ahead of the clock of 2", "only the clock of 1")
+    cluster.restart(3)
+    assert ask(cluster, 1) == STARTED
+
+
+def test_j4_remembered_clock_of_a_dead_member_refuses_no_period() -> None:
+    """After a hypervisor has stopped this machine, that clock is as late as its own."""
+    cluster = measured({})
+    cluster.crash(3)
+    cluster.run(1)
+    cluster.ahead_ms["2"] = -LATE_MS
+    check_sent_away(cluster, start_s=START_S - LATE_MS // 1_000)
+
+
+@pytest.mark.parametrize("step", [FAILED, SUCCEEDED])
+@pytest.mark.parametrize(
+    ("ahead_ms", "dead"),
+    [({"2": LATE_MS}, "3"), ({"1": LATE_MS}, "3"), ({"1": LATE_MS}, ""), (dict.fromkeys("123", LATE_MS), "")],
+)
+def test_j4_result_of_a_started_period_is_accepted_whatever_the_clocks_show(
+    ahead_ms: dict[str, int], dead: str, step: int
+) -> None:
+    cluster = Cluster()
+    ask(cluster, 1)
+    beside_dead_members(cluster, ahead_ms, dead=dead)
+    assert ask(cluster, step).rank == (START_S, step)
+    unstarted = send(cluster, step, start_s=START_S + 1)
+    cluster.run(ANSWER_MS)
+    assert (type(unstarted.inbox[0]), observe(cluster).rank) == (wire.Failed, (START_S, step))
 
 
 def test_j4_next_success_replaces_a_time_that_a_wrong_clock_has_written() -> None:
@@ -259,5 +302,22 @@ def test_j4_caller_that_reaches_no_other_node_is_told_of_the_clock(is_holder: bo
                 await raise_record(client, NAME, start_s=1, step=1, timeout_s=5)
         assert len(cluster.wires) < 200, "the caller does not reconnect in a tight loop"
         assert await read_record(await cluster.client("observer", endpoint("2")), NAME) == JobRecord()
+
+    simulate(scenario)
+
+
+def test_j4_caller_beside_a_late_clock_and_a_dead_member_waits_until_the_clock_is_corrected() -> None:
+    async def scenario(cluster):
+        cluster.crash(3)
+        cluster.ahead_ms["2"] = LATE_MS
+        for member in "12":
+            cluster.restart(member)
+        await asyncio.sleep(STARTING_MS / 1_000)
+        client = await cluster.client("caller", endpoint("1"), endpoint("2"))
+        start_s = cluster.now_ms // 1_000
+        with pytest.raises(QuorumUnavailable, match="ahead of the clock of 2"):
+            await raise_record(client, NAME, start_s=start_s, step=1, timeout_s=5)
+        cluster.ahead_ms.clear()
+        assert (await raise_record(client, NAME, start_s=start_s, step=1, timeout_s=5)).rank == (start_s, 1)
 
     simulate(scenario)
