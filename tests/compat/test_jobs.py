@@ -8,7 +8,7 @@ from compat.mixed import LATEST, mixed_quorum, restart_as, stop_cleanly, version
 from compat.shell import Shell
 from leaderlease import Client, blocking
 from leaderlease.client.queries import raise_record, read_record
-from leaderlease.node.engine.requests.job_records import PERIOD
+from leaderlease.node.engine.requests.job_limits import PERIOD
 from leaderlease.wire.session.job_records import FAILED, SUCCEEDED, JobRecord
 from support.durations import LONG_LEASE
 from support.processes import Quorum, wait_connected

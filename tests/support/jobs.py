@@ -3,7 +3,7 @@
 from typing import Any
 
 from leaderlease.node.engine.requests.auth import ADMIN, Principal
-from leaderlease.node.engine.requests.job_records import PERIOD
+from leaderlease.node.engine.requests.job_limits import PERIOD
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.job_records import NO_STEP
 from support.nodes import NAME, Client, Cluster

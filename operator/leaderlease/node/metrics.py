@@ -26,7 +26,6 @@ from leaderlease.conventions.sets import seat_of, share_of
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.histogram import Durations
 from leaderlease.node.engine.members.changes import MemberChanges
-from leaderlease.node.engine.requests.job_records import JOBS_MAX
 from leaderlease.node.engine.requests.sessions import Sessions
 from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, View
 from leaderlease.node.engine.views.last_renewal import timer_start_ms
@@ -35,7 +34,7 @@ from leaderlease.paxos.acceptor import Register
 from leaderlease.paxos.register import LEASE, lease_name
 from leaderlease.version import __version__
 from leaderlease.wire.session import Spec
-from leaderlease.wire.session.job_records import FAILED, SUCCEEDED, JobRecord
+from leaderlease.wire.session.job_records import FAILED, JOBS_MAX, SUCCEEDED, JobRecord
 
 LEASE_SERIES_MAX: Final = 500
 JOB_SERIES_MAX: Final = 2 * JOBS_MAX

@@ -15,7 +15,8 @@ from leaderlease.client.core.ticks import Length
 from leaderlease.client.jobs import recorder
 from leaderlease.client.jobs.job_call import Job, JobCall
 from leaderlease.client.queries import raise_record, read_record
-from leaderlease.node.engine.requests.job_records import PERIOD, record_of
+from leaderlease.node.engine.requests.job_limits import PERIOD
+from leaderlease.node.engine.requests.job_records import record_of
 from leaderlease.paxos.acceptor import Record
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from simulation.sets.ledger import Ledger, Rank

@@ -13,6 +13,7 @@ from leaderlease.client.core.job_decisions import Period
 from leaderlease.client.jobs.job_call import JobCall
 from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.node.engine.requests import job_records
+from leaderlease.node.engine.requests.job_limits import PERIOD
 from leaderlease.wire.session.job_records import JobRecord
 from simulation.sets import jobs
 from simulation.sets.jobs import run_seed
@@ -52,7 +53,7 @@ def test_seed_of_jobs_repeats_its_run() -> None:
 def write_any_generation(
     declarations: Declarations, *given: Any, write: Any = Declarations.write, **named: Any
 ) -> None:
-    is_record = given[0].startswith(job_records.PERIOD)
+    is_record = given[0].startswith(PERIOD)
     write(declarations, *(given[:3] if is_record else given), **named)
 
 

@@ -7,7 +7,7 @@ import pytest
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.core.conclusive_reads import CHOSEN_MAX_MS
 from leaderlease.node.engine.grants.declarations import WRITE_MAX_MS
-from leaderlease.node.engine.requests.job_records import PERIOD
+from leaderlease.node.engine.requests.job_limits import PERIOD
 from leaderlease.paxos.messages import Accept, Accepted, Peeked, Prepare, SyncPage
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord

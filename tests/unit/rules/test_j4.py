@@ -1,19 +1,22 @@
 """Which requests for the record of a scheduled job a node refuses (J4)."""
 
+import sys
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from leaderlease.errors import CauseCode
-from leaderlease.node.engine.requests import job_records
+from leaderlease.node.engine.requests import job_limits
 from leaderlease.node.engine.requests.auth import ADMIN, Principal
 from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
+from leaderlease.paxos.messages import Accept, Peeked, SyncPage
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from support.core import ALICE
-from support.jobs import START_S, ask, observe, send, stored_jobs
-from support.nodes import NAME, Cluster, between, declare, nowhere
+from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
+from support.nodes import NAME, Cluster, between, declare, nowhere, of_kind
 from support.refusals import refused
 
 SINGLE = wire.Spec(60_000)
@@ -174,7 +177,7 @@ def test_j4_set_has_at_most_1000_records_and_those_continue() -> None:
 
 
 def test_j4_undeclared_leases_share_one_limit_and_a_declared_one_is_exempt(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(job_records, "JOBS_MAX", FEW)
+    monkeypatch.setattr(job_limits, "JOBS_MAX", FEW)
     cluster = Cluster()
     fill(cluster, "bank/job-", FEW)
     refused(ask(cluster, 1), "refused", (NAME, "declare"))
@@ -183,7 +186,7 @@ def test_j4_undeclared_leases_share_one_limit_and_a_declared_one_is_exempt(monke
 
 
 def test_j4_records_count_only_against_their_own_declaration(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(job_records, "JOBS_MAX", FEW)
+    monkeypatch.setattr(job_limits, "JOBS_MAX", FEW)
     cluster = Cluster()
     for name, spec in ((NAME, KEYS), (f"{NAME}s", KEYS), (f"{NAME}-2", SINGLE)):
         cluster[1].client().tell(wire.DeclareRequest(1, name, spec))
@@ -193,6 +196,87 @@ def test_j4_records_count_only_against_their_own_declaration(monkeypatch: pytest
     fill(cluster, f"{NAME}/job-", FEW)
     declare(cluster, None)
     fill(cluster, "bank/job-", FEW)
+
+
+@pytest.mark.parametrize(
+    "event",
+    [lambda cluster: None, lambda cluster: cluster.restart(1), Cluster.compact],
+    ids=["at once", "after a restart", "in the next epoch"],
+)
+def test_j4_added_jobs_fill_a_set_and_can_still_start(
+    monkeypatch: pytest.MonkeyPatch, event: Callable[[Cluster], object]
+) -> None:
+    monkeypatch.setattr(job_limits, "JOBS_MAX", FEW)
+    cluster = with_declaration(KEYS)
+    for number in range(FEW):
+        ask(cluster, NO_STEP, name=f"{NAME}/job-{number}")
+    event(cluster)
+    cluster.run(1_000)
+    for step in (NO_STEP, 1):
+        refused(ask(cluster, step, name=f"{NAME}/another"), "refused", "another name")
+    assert observe(cluster, name=f"{NAME}/another") == JobRecord()
+    assert (ask(cluster, 1, name=f"{NAME}/job-0"), len(stored_jobs(cluster))) == (STARTED, FEW)
+
+
+def test_j4_last_job_of_a_set_is_not_refused_because_another_replica_has_just_added_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(job_limits, "JOBS_MAX", 1)
+    cluster, name = with_declaration(KEYS), f"{NAME}/report"
+    cluster.holds = of_kind(Peeked, target="1")
+    late = send(cluster, 1, name=name)
+    cluster.run()
+    ask(cluster, NO_STEP, name=name, at=2)
+    cluster.let_through()
+    cluster.run(ANSWER_MS)
+    assert late.inbox == [wire.Recorded(1, STARTED)]
+
+
+def test_j4_record_of_a_single_lease_counts_only_while_that_is_undeclared(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(job_limits, "JOBS_MAX", 1)
+    cluster = Cluster()
+    ask(cluster, 1)
+    declare(cluster, SINGLE)
+    declare(cluster, None)
+    refused(ask(cluster, 1, name="bank/report"), "refused", "declare")
+    declare(cluster, SINGLE)
+    assert ask(cluster, 1, name="bank/report") == STARTED
+
+
+def test_j4_record_that_was_never_chosen_does_not_count_in_the_next_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(job_limits, "JOBS_MAX", 1)
+    cluster = with_declaration(KEYS)
+    cluster.loses = lambda source, target, message: isinstance(message, Accept | SyncPage) and source != target
+    send(cluster, 1, name=f"{NAME}/lost")
+    cluster.run()
+    cluster.crash(1)
+    cluster.loses = nowhere
+    assert (stored_jobs(cluster), cluster.compact(at=2, run_ms=5_000).epoch) == ({f"{NAME}/lost"}, 2)
+    cluster.restart(1)
+    cluster.run(5_000)
+    assert ask(cluster, 1, name=f"{NAME}/report") == STARTED
+
+
+def calls_for_a_new_job(cluster: Cluster, name: str) -> int:
+    """Return how many functions the nodes call for the first start of a job."""
+    events: list[str] = []
+    sys.setprofile(lambda frame, event, argument: events.append(event))
+    try:
+        send(cluster, 1, name=name)
+        cluster.run()
+    finally:
+        sys.setprofile(None)
+    return events.count("call")
+
+
+@pytest.mark.parametrize("prefix", [f"{NAME}/job-", "bank/job-"])
+def test_new_job_costs_no_more_beside_many_records(prefix: str) -> None:
+    cluster = Cluster()
+    declare(cluster, KEYS)
+    fill(cluster, prefix, 1)
+    first = calls_for_a_new_job(cluster, f"{prefix}early")
+    fill(cluster, prefix, 200)
+    assert calls_for_a_new_job(cluster, f"{prefix}late") < first + 200
 
 
 @pytest.mark.parametrize("is_pod", [False, True])
