@@ -1,18 +1,22 @@
-"""The records of scheduled jobs survive a rollback and another upgrade, and are listed in a mixed quorum."""
+"""The records of scheduled jobs survive a rollback and another upgrade, and work in a mixed quorum."""
 
 import json
+import time
 from functools import partial
 from pathlib import Path
+
+import pytest
 
 from compat.mixed import LATEST, mixed_quorum, restart_as, stop_cleanly, versions
 from compat.shell import Shell
 from leaderlease import Client, blocking
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.requests.job_limits import PERIOD
-from leaderlease.wire.session.job_records import FAILED, SUCCEEDED, JobRecord
+from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from support.durations import LONG_LEASE
 from support.processes import Quorum, wait_connected
-from support.releases import CURRENT, unpack
+from support.releases import CURRENT, Code, unpack
 from support.waiting import PATIENCE_S
 
 SET = "shop/jobs"
@@ -82,3 +86,66 @@ def test_commands_of_both_versions_list_jobs_at_nodes_of_both_versions(tmp_path:
             ran = Shell(tmp_path, [node.endpoint]).run("get", SET, "-o", "json", code=code)
             assert ran.code == 0, ran.err
             assert {name: job["result"] for name, job in json.loads(ran.out)["jobs"].items()} == expected
+
+
+def add_jobs(quorum: Quorum, *keys: str) -> None:
+    """Let the first node store a first read of each job, from a caller whose clock is far ahead."""
+    ahead_s = int(time.time()) + AHEAD_MAX_S - 10
+
+    async def add(client: Client) -> set[int]:
+        for key in keys:
+            await raise_record(client, f"{SET}/{key}", start_s=ahead_s, step=NO_STEP, timeout_s=PATIENCE_S)
+        return {(await read_record(client, f"{SET}/{key}")).added_s for key in keys}
+
+    assert quorum.ask(add, 0) == {ahead_s}
+
+
+def check_runs_once(shell: Shell, key: str, code: Code) -> None:
+    words = (
+        "run",
+        "-q",
+        "--lease",
+        f"{SET}/{key}",
+        "--once-per",
+        "0 0 1 1 *",
+        "--timezone",
+        "UTC",
+        "--",
+        "echo",
+        "ran",
+    )
+    runs = [shell.run(*words, code=code) for _ in range(2)]
+    assert [(ran.code, ran.out) for ran in runs] == [(0, "ran\n"), (0, "")], runs[0].err
+
+
+def test_j1_first_read_blocks_no_start_for_callers_and_nodes_of_either_version(tmp_path: Path) -> None:
+    earlier = unpack(LATEST)
+    with mixed_quorum(tmp_path, (CURRENT, earlier, earlier)) as quorum:
+        declare_set(quorum)
+        add_jobs(quorum, "a", "b", "c")
+        at_new, at_old = (Shell(tmp_path, [node.endpoint]) for node in quorum.nodes[:2])
+        assert [at_new.json("get", SET, code=earlier)["jobs"], at_old.json("get", SET)["jobs"]] == [{}, {}]
+        assert at_old.json("why", f"{SET}/a", exit_code=77)["reason"] == "JobAdded"
+        check_runs_once(at_new, "a", earlier)
+        check_runs_once(at_old, "b", earlier)
+        check_runs_once(at_old, "c", CURRENT)
+
+
+@pytest.mark.slow
+def test_j1_first_read_on_disk_blocks_no_start_after_a_rollback_and_survives_it(tmp_path: Path) -> None:
+    earlier = unpack(LATEST)
+    with mixed_quorum(tmp_path) as quorum:
+        declare_set(quorum)
+        add_jobs(quorum, "a", "b", "c", "d")
+        shell = Shell(tmp_path, quorum.endpoints)
+        check_runs_once(shell, "a", earlier)
+        kept = quorum.ask(partial(read_record, name=f"{SET}/d"))
+        for node in quorum.nodes:
+            restart_as(quorum, node, earlier)
+        assert versions(quorum) == [LATEST.reported_version] * 3
+        check_runs_once(shell, "b", earlier)
+        check_runs_once(shell, "c", CURRENT)
+        check_runs_once(shell, "new", CURRENT)
+        for node in quorum.nodes:
+            restart_as(quorum, node)
+        assert quorum.ask(partial(read_record, name=f"{SET}/d")) == kept

@@ -145,7 +145,7 @@ class JobWorld(Stage):
     async def _ask(self, client: Client, name: str, *, start_s: int, step: int, timeout_s: float) -> JobRecord:
         """Send a request for a record, and check the answer against each era in which it may have been given."""
         era, known = len(self._eras) - 1, self._eras[-1][name].latest
-        if step != NO_STEP:
+        if start_s or step:
             self._requested[name].add((start_s, step))
         if client in self._callers:
             self._callers[client].known.append(known)
@@ -155,6 +155,8 @@ class JobWorld(Stage):
         faults += [ledger.fault_of_answer(answer, asked=(start_s, step), known=(0, NO_STEP)) for ledger in later]
         if all(faults):
             raise Violation(faults[0])
+        if start_s and answer.step == NO_STEP:
+            self.referee.note("first read stored" if answer.added_s else "first read not stored")
         return answer
 
     async def _check_calm_period(self, name: str) -> None:

@@ -22,7 +22,8 @@ class Ledger:
     """The history of one job in one era.
 
     Attributes:
-        requested: The periods and steps to which any client has asked to raise the record, in any era.
+        requested: The periods and steps to which any client has asked to raise the record, in any era. A read has
+            the time that it names, and ``NO_STEP``.
         chosen: The record of each generation that a majority has accepted under one ballot, in the ballot's epoch.
         runs: How often the job has really started in each period.
     """
@@ -47,10 +48,12 @@ class Ledger:
             return
         if (other := self.chosen.setdefault(stored.value.term, record)) != record:
             raise Violation(f"chosen: {self.name} has both {other} and {record} in generation {stored.value.term}")
-        for (_, before), (_, after) in pairwise(sorted(self.chosen.items())):
-            if rank_of(after) <= rank_of(before) or after.succeeded_s < before.succeeded_s:
+        for (_, before), (generation, after) in pairwise(sorted(self.chosen.items())):
+            is_first_read = generation == 1 and after == JobRecord(caller=after.caller, added_s=after.added_s)
+            has_risen = rank_of(after) > rank_of(before) and after.succeeded_s >= before.succeeded_s
+            if not (is_first_read or (has_risen and not after.added_s)):
                 raise Violation(f"chosen: {self.name} has gone from {before} to {after}")
-        if rank_of(record) not in self.requested:
+        if (record.added_s or record.start_s, record.step) not in self.requested:
             raise Violation(f"chosen: {self.name} has the record {record}, which no client has asked for")
         if self.starts_max < record.step < FAILED:
             raise Violation(f"limit: {self.name} may start {self.starts_max} times, and has the record {record}")

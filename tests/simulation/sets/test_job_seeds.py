@@ -26,6 +26,7 @@ FEW = 25
 EVENTS = {
     *("run 1", "run 2", "run 3", "success", "failure", "interruption", "crash", "race answered"),
     *("skipped", "skipped for a later period", "call given up", "clock refused"),
+    *("first read stored", "first read not stored"),
     *("pause before", "pause after", "late request", "start answered with another record"),
     *("node killed", "node cut off", "node frozen", "all nodes apart", "node upgraded"),
     *("compacted", "member added", "member replaced", "new era", "run in both eras"),

@@ -4,10 +4,12 @@ from collections.abc import Callable
 
 import pytest
 
+from leaderlease.client.core.job_decisions import Period
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.core.conclusive_reads import CHOSEN_MAX_MS
 from leaderlease.node.engine.grants.declarations import WRITE_MAX_MS
 from leaderlease.node.engine.requests.job_limits import PERIOD
+from leaderlease.node.engine.requests.job_records import ADDING_MAX_MS, AHEAD_MAX_S
 from leaderlease.paxos.messages import Accept, Accepted, Peeked, Prepare, SyncPage
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
@@ -16,6 +18,7 @@ from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Cluster, declare, holding, of_kind
 from support.rival_writes import read_twice_after_rival_writes
 from support.served import ServedCluster, endpoint, simulate
+from support.traffic import Traffic
 
 LATER_S = START_S + 10
 RISING = [(START_S, 1), (START_S, 2), (START_S, 3), (START_S, FAILED), (START_S, SUCCEEDED), (LATER_S, 1)]
@@ -36,9 +39,73 @@ def test_j1_record_rises_with_each_higher_request_and_ignores_all_others() -> No
 
 def test_j1_read_changes_nothing_even_if_it_names_a_later_period() -> None:
     cluster = Cluster()
-    assert (observe(cluster), ask(cluster, NO_STEP), stored_jobs(cluster)) == (JobRecord(), JobRecord(), set())
     ask(cluster, 1)
-    assert ask(cluster, NO_STEP, start_s=LATER_S) == JobRecord(START_S, 1)
+    assert (ask(cluster, NO_STEP, start_s=LATER_S), generation(cluster)) == (JobRecord(START_S, 1), 1)
+
+
+def test_j1_only_the_first_read_of_a_caller_is_stored() -> None:
+    cluster = Cluster()
+    assert (observe(cluster), stored_jobs(cluster)) == (JobRecord(), set())
+    first = cluster[1].client("web-1")
+    first.tell(wire.PeriodRequest(1, NAME, START_S))
+    cluster.run()
+    added = JobRecord(caller="web-1", added_s=START_S)
+    assert first.inbox == [wire.Recorded(1, added)]
+    restart_all(cluster)
+    cluster.run(1_000)
+    assert [ask(cluster, NO_STEP, start_s=start_s, at=2) for start_s in (0, 1, LATER_S)] == [added] * 3
+    assert (generation(cluster), len(first.inbox)) == (1, 1)
+
+
+@pytest.mark.parametrize("ahead_s", [0, AHEAD_MAX_S], ids=["younger replica", "clock ahead"])
+def test_j1_first_read_does_not_block_the_start_of_an_earlier_period(ahead_s: int) -> None:
+    cluster = Cluster()
+    read_s = cluster.now_ms // 1_000 + ahead_s
+    assert ask(cluster, NO_STEP, start_s=read_s).added_s == read_s > START_S
+    period, record = Period(START_S, 1), ask(cluster, NO_STEP, at=2)
+    assert (period.is_over(record), period.next_start(record)) == (False, 1)
+    assert ask(cluster, 1, at=2) == JobRecord(START_S, 1)
+
+
+def test_j1_first_read_does_not_replace_a_start_that_was_chosen_meanwhile() -> None:
+    cluster = Cluster()
+    cluster.holds = of_kind(Peeked, target="1")
+    late = send(cluster, NO_STEP)
+    cluster.run()
+    ask(cluster, 1, at=2)
+    cluster.let_through()
+    cluster.run(ANSWER_MS)
+    assert (late.inbox, observe(cluster)) == ([wire.Recorded(1, JobRecord())], JobRecord(START_S, 1))
+
+
+@pytest.mark.parametrize("callers", [3, 90])
+def test_j1_callers_of_a_new_job_are_all_answered_after_one_ballot_of_each_node(callers: int) -> None:
+    cluster = Cluster()
+    prepares = Traffic(cluster, of_kind(Prepare, target="1"))
+    clients = [send(cluster, NO_STEP, start_s=START_S + number, at=1 + number % 3) for number in range(callers)]
+    cluster.run(ANSWER_MS)
+    answers = [answer.record for client in clients for answer in client.inbox]
+    assert (len(answers), set(answers) - {JobRecord()}) == (callers, {observe(cluster)})
+    cluster.run(GIVES_UP_MS)
+    assert (generation(cluster), len(prepares.messages) <= 3) == (1, True)
+
+
+def test_j1_start_amid_first_reads_at_all_nodes_is_recorded() -> None:
+    cluster = Cluster()
+    for member in (1, 2, 3):
+        send(cluster, NO_STEP, start_s=LATER_S + member, at=member)
+    assert ask(cluster, 1) == JobRecord(START_S, 1) == observe(cluster)
+
+
+def test_j1_first_read_is_answered_once_although_it_cannot_be_stored_in_time() -> None:
+    cluster = Cluster()
+    cluster.holds = of_kind(Prepare)
+    client = send(cluster, NO_STEP)
+    cluster.run(ADDING_MAX_MS)
+    assert client.inbox == [wire.Recorded(1, JobRecord())]
+    cluster.let_through()
+    cluster.run(GIVES_UP_MS)
+    assert (len(client.inbox), observe(cluster)) == (1, JobRecord(added_s=START_S))
 
 
 def test_j1_repeat_of_a_success_at_another_node_writes_nothing() -> None:

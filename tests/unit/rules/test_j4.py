@@ -83,7 +83,8 @@ def test_j4_period_far_ahead_of_the_clock_of_the_node_is_refused() -> None:
 
 def test_j4_period_before_1970_is_below_every_record() -> None:
     cluster = Cluster()
-    assert (ask(cluster, SUCCEEDED, start_s=-(2**63)), stored_jobs(cluster)) == (JobRecord(), set())
+    for step in (NO_STEP, SUCCEEDED):
+        assert (ask(cluster, step, start_s=-(2**63)), stored_jobs(cluster)) == (JobRecord(), set())
 
 
 @pytest.mark.parametrize(("field", "admitted"), [("service_accounts", "billing"), ("pods", "uid-1")])
