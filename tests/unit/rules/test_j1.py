@@ -69,6 +69,7 @@ def test_j1_first_read_does_not_block_the_start_of_an_earlier_period(ahead_s: in
 
 def test_j1_first_read_does_not_replace_a_start_that_was_chosen_meanwhile() -> None:
     cluster = Cluster()
+    declare(cluster, wire.Spec(1_000))  # Otherwise the read of the declaration is the one that is held.
     cluster.holds = of_kind(Peeked, target="1")
     late = send(cluster, NO_STEP)
     cluster.run()
@@ -127,6 +128,7 @@ def test_j1_time_of_the_latest_success_stays_until_the_next_one() -> None:
 @pytest.mark.parametrize("is_first", [True, False], ids=["first record", "later record"])
 def test_j1_start_does_not_replace_a_result_that_was_chosen_after_its_read(is_first: bool) -> None:
     cluster = Cluster()
+    declare(cluster, wire.Spec(1_000))
     if not is_first:
         ask(cluster, 1)
     cluster.holds = of_kind(Peeked, target="1")
