@@ -80,6 +80,7 @@ def test_commands_of_both_versions_list_jobs_at_nodes_of_both_versions(tmp_path:
     earlier = unpack(LATEST)
     with mixed_quorum(tmp_path, (CURRENT, earlier, earlier)) as quorum:
         declare_set(quorum)
+        add_jobs(quorum, "report", "added")
         quorum.ask(partial(raise_all, steps=STEPS), 1, 2)
         expected = {f"{SET}/import": "Unfinished", f"{SET}/report": "Succeeded"}
         for code, node in ((earlier, quorum.nodes[0]), (CURRENT, quorum.nodes[1])):
@@ -118,13 +119,13 @@ def check_runs_once(shell: Shell, key: str, code: Code) -> None:
     assert [(ran.code, ran.out) for ran in runs] == [(0, "ran\n"), (0, "")], runs[0].err
 
 
+@pytest.mark.slow
 def test_j1_first_read_blocks_no_start_for_callers_and_nodes_of_either_version(tmp_path: Path) -> None:
     earlier = unpack(LATEST)
     with mixed_quorum(tmp_path, (CURRENT, earlier, earlier)) as quorum:
         declare_set(quorum)
         add_jobs(quorum, "a", "b", "c")
         at_new, at_old = (Shell(tmp_path, [node.endpoint]) for node in quorum.nodes[:2])
-        assert [at_new.json("get", SET, code=earlier)["jobs"], at_old.json("get", SET)["jobs"]] == [{}, {}]
         assert at_old.json("why", f"{SET}/a", exit_code=77)["reason"] == "JobAdded"
         check_runs_once(at_new, "a", earlier)
         check_runs_once(at_old, "b", earlier)

@@ -152,7 +152,7 @@ def test_list_of_jobs_is_backward_compatible(shell: Shell) -> None:
     call_jobs(shell, "listed/jobs/a=return", "listed/jobs/b=raise", "listed/jobs/c=exit")
     expected = {"listed/jobs/a": "Succeeded", "listed/jobs/b": "Failed", "listed/jobs/c": "Unfinished"}
     for words in (("get",), ("get", "listed/jobs"), ("why", "listed/jobs")):
-        jobs = shell.json(*words)["jobs"]
+        jobs = shell.json(*words, exit_code=77 if "why" in words else 0)["jobs"]
         assert {name: jobs[name]["result"] for name in expected} == expected
         PROMISES.check_shape(f"cli.{' '.join(words)} jobs", [jobs[name] for name in expected])
     table = shell.run("get", "listed/jobs").out.splitlines()

@@ -7,7 +7,7 @@ import click
 
 from leaderlease.cli.output import Table, age, show_table
 from leaderlease.diagnosis.explanation import Job
-from leaderlease.diagnosis.jobs import AHEAD_MS, troubled
+from leaderlease.diagnosis.jobs import AHEAD_MS, running, troubled
 from leaderlease.wire.session.job_records import shown_period
 
 JOBS_SHOWN: Final = 20
@@ -15,9 +15,9 @@ JOBS_SHOWN: Final = 20
 
 
 def show_jobs(jobs: dict[str, Job], *, is_summary: bool) -> None:
-    """Print jobs by name. A summary is short, and begins with those that need attention."""
+    """Print jobs by name. A summary is short, and begins with those that need attention or may hang."""
     now_ms = round(time.time() * 1_000)
-    names = list(dict.fromkeys([*troubled(jobs), *jobs]))[:JOBS_SHOWN] if is_summary else list(jobs)
+    names = list(dict.fromkeys([*troubled(jobs), *running(jobs), *jobs]))[:JOBS_SHOWN] if is_summary else list(jobs)
     columns = ("JOB", "RESULT", "PERIOD", "LAST SUCCESS", "RAN AT")
     show_table(Table(columns, [_row(name, jobs[name], now_ms) for name in names], shrinking=("RAN AT",), together=2))
     if len(jobs) > len(names):

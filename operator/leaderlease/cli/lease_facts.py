@@ -29,7 +29,7 @@ from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import last_renewal, terms_in
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.wire.session import CANDIDATES_SHOWN, Details, LeaseInfo, NodeStatus
-from leaderlease.wire.session.job_records import FAILED, NO_STEP, JobRecord
+from leaderlease.wire.session.job_records import JobRecord
 from leaderlease.wire.session.queries import ASKED
 
 STRAGGLERS_S: Final = 1.5
@@ -99,8 +99,9 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         name=name,
         lease=lease,
         parts=_best_parts([latest, *confirmed]),
-        record=max((one.record for one in confirmed if one.record), key=lambda one: one.rank, default=None),
+        record=max((one.record for one in confirmed if one.record), key=_progress, default=None),
         jobs=listing.if_known if listing is not None else None,
+        added_jobs=listing.added if listing is not None else {},
         nodes=tuple(NodeFacts(one.endpoint, one.status, failure=one.failure) for one in answers),
         unasked=tuple(unasked),
         applicants=tuple(who for one in details for who in one.applicants),
@@ -134,8 +135,9 @@ async def _with_relatives(connection: Connection, endpoint: str, facts: Facts, l
     with contextlib.suppress(LeaderLeaseError, TimeoutError):
         async with asyncio.timeout(NAMES_TIMEOUT_S), _connected(connection, endpoint) as client:
             if is_unused_key:
-                jobs = (await read_jobs(client, f"{facts.parent}/")).jobs
-                return msgspec.structs.replace(facts, other_jobs=tuple(split_part(name)[1] for name in jobs))
+                listing = await read_jobs(client, f"{facts.parent}/", with_added=True)
+                keys = tuple(split_part(name)[1] for name in (*listing.jobs, *listing.added))
+                return msgspec.structs.replace(facts, other_jobs=keys)
             if facts.part:
                 info, details = await asyncio.gather(client.get(facts.parent), read_details(client, facts.parent))
                 return msgspec.structs.replace(facts, whole=_lease_facts(info, [details], read_at_ms=_now_ms()))
@@ -183,7 +185,7 @@ async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer
                 return _Answer(endpoint, status, failure=NO_MAJORITY)
             info, read_at_ms = await client.get(name), _now_ms()
             details, record = await asyncio.gather(read_details(client, name), _read_record(client, name))
-            if record is not None and NO_STEP < record.step < FAILED and (info is None or info.holder is None):
+            if record is not None and record.lacks_result and (info is None or info.holder is None):
                 # The job may have started between the two reads. It would then be reported as unfinished.
                 info, read_at_ms = await client.get(name), _now_ms()
                 record = await _read_record(client, name)
@@ -193,7 +195,7 @@ async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer
             is_vacant = info is None or info.holder is None
             if spec is not None and (spec.shards and is_vacant if part else spec.is_set):
                 parts = await read_parts(client, parent, spec, finds_stall=not part and spec.shards > 0)
-                listing = await read_jobs(client, f"{name}/") if spec.keys else None
+                listing = await read_jobs(client, f"{name}/", with_added=True) if spec.keys else None
                 return msgspec.structs.replace(answer, parts=parts, listing=listing)
             return answer
     except ConfigError, LeaseRefused:
@@ -220,6 +222,11 @@ def _recency(answer: _Answer) -> tuple[int, bool, bool, bool]:
     return (info.term, info.state != IN_TRANSITION, info.holder is None, info.silent_ms is not None)
 
 
+def _progress(record: JobRecord) -> tuple[tuple[int, int], bool, int]:
+    """Order the reads of one record by time. Of an added job, only some nodes may report the time."""
+    return (record.rank, record.is_only_added, record.added_s)
+
+
 def _best_parts(answers: list[_Answer]) -> Parts | None:
     """Return the parts as the first node lists them that reaches the most members. A broken link hides grants."""
     listed = (one for one in answers if one.parts is not None)
@@ -230,7 +237,7 @@ def _best_parts(answers: list[_Answer]) -> Parts | None:
 def _best_listing(answers: list[_Answer]) -> JobListing | None:
     """Return a current list of jobs if any node has one. Another may still be catching up."""
     listings = (one.listing for one in answers if one.listing is not None)
-    return max(listings, key=lambda one: (not one.note, len(one.jobs)), default=None)
+    return max(listings, key=lambda one: (not one.note, len(one.jobs), len(one.added)), default=None)
 
 
 def _lease_facts(info: LeaseInfo | None, details: list[Details], *, read_at_ms: int) -> LeaseFacts:

@@ -25,6 +25,7 @@ NO_CANDIDATE: Final = "NoCandidate"
 
 # A set of keys or shards, and its parts.
 HEALTHY: Final = "Healthy"
+JOBS_FAILING: Final = "JobsFailing"
 FREE: Final = "Free"
 SET_MISMATCH: Final = "SetMismatch"
 OWNER_SILENT: Final = "OwnerSilent"
@@ -36,6 +37,7 @@ JOB_FAILED: Final = "JobFailed"
 JOB_UNFINISHED: Final = "JobUnfinished"
 JOB_IN_FUTURE: Final = "JobInFuture"
 JOB_NOT_STARTED: Final = "JobNotStarted"
+JOB_ADDED: Final = "JobAdded"
 
 # A lease that replaces a Kubernetes Lease.
 API_SERVER_ELECTS: Final = "ApiServerElects"

@@ -6,7 +6,7 @@
 - A fact that could not be read is never guessed. The reason is then ``Unknown``.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from typing import Final
 
 from msgspec.structs import replace
@@ -17,9 +17,9 @@ from leaderlease.conventions.sets import JOB_DURATION_S
 from leaderlease.diagnosis import causes, commands, endpoints, singletons
 from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, workload_causes
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.explanation import Candidate, Explanation, Job, Leader, Term
+from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
-from leaderlease.diagnosis.jobs import RUNNING, between_runs, job_of, job_summary, trouble_of, troubled, while_running
+from leaderlease.diagnosis.jobs import added_job_of, idle_cause, job_of, running, set_summary, troubled, with_record
 from leaderlease.diagnosis.locked_out import with_refused_clients
 from leaderlease.diagnosis.network import network_notes
 from leaderlease.diagnosis.quorum import quorum_cause
@@ -33,16 +33,14 @@ from leaderlease.diagnosis.seal import (
     without_api_server_time,
     without_unsealer,
 )
-from leaderlease.diagnosis.sets import Parts, counted, is_seat, kind_of, provides
+from leaderlease.diagnosis.sets import Parts, counted, is_seat, kind_of, listed, provides
 from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases, similar_words
 from leaderlease.diagnosis.stalls import unanswered
 from leaderlease.diagnosis.terms import combined
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
-from leaderlease.wire.session import Spec
+from leaderlease.wire.session import Applicant, Spec
 
-NAMED_MAX: Final = 3
-"""Maximum number of candidates, or of jobs with the same trouble, that one message names."""
 NODES_SEE_NO_ENDPOINT: Final = (
     "the nodes do not know the pods with a Lease endpoint, because those wait in no queue; "
     "`kubectl leaderlease why` asks them, if you may list pods"
@@ -72,13 +70,12 @@ def explain(facts: Facts) -> Explanation:
     else:
         cause = _lease_cause(facts, lease, candidates)
     cause, refusals = with_refused_clients(facts, cause)
-    if (job := job_of(facts)) is not None:
-        cause = replace(cause, message=f"{cause.message}; {job_summary(job, now_ms=facts.agreed_ms or facts.now_ms)}")
-        if job.result == RUNNING and not cause.advice:
-            cause = replace(cause, advice=while_running(job))
-    if facts.jobs:
-        cause = replace(cause, message=f"{cause.message}; {_jobs_summary(facts.jobs)}")
-    if job is not None or (spec is not None and (spec.keys or (facts.part and facts.parts is None))):
+    cause = with_record(facts, cause)
+    if facts.jobs or facts.added_jobs:
+        cause = replace(cause, message=f"{cause.message}; {set_summary(facts)}")
+    job, added = job_of(facts), added_job_of(facts)
+    is_job = job is not None or added is not None
+    if is_job or (spec is not None and (spec.keys or (facts.part and facts.parts is None))):
         # Nothing is wrong with a pod that does not ask for this job or part, or for any key. Nor does it wait.
         asking = {who.identity for who in facts.applicants or () if not who.refusal}
         idle = (causes.UNKNOWN, causes.WAITING)
@@ -111,6 +108,7 @@ def explain(facts: Facts) -> Explanation:
         ),
         job=job,
         jobs=facts.jobs,
+        added_jobs=facts.added_jobs if added is None else {facts.name: added},
     )
 
 
@@ -183,7 +181,7 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if lease.leader is not None:
         return _held(facts, lease, lease.leader, candidates)
     spec = lease.spec
-    if spec is None and facts.has_held_parts and not facts.is_managed:
+    if spec is None and _is_used_as_set(facts) and not facts.is_managed:
         return _not_declared(facts)
     lacks_seal = not facts.replaces and bool(_leases_to_seal(facts))
     if (spec is None and not lease.is_automatic) or (lacks_seal and facts.has_resource is False):
@@ -199,8 +197,8 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
         return _locks_waiting(facts, era)
     if waiting or lease.is_changing:
         return _electing(facts, waiting)
-    if (job := job_of(facts)) is not None:
-        return _despite(between_runs(job), candidates)
+    if (idle := idle_cause(facts)) is not None:
+        return _despite(idle, candidates)
     return _candidates_cause(facts, lease, candidates)
 
 
@@ -227,8 +225,8 @@ def _part_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     waiting = [who.identity for who in facts.applicants or () if not who.refusal]
     if waiting or lease.is_changing:
         return _electing(facts, waiting)
-    if (job := job_of(facts)) is not None:
-        return _despite(between_runs(job), candidates)
+    if (idle := idle_cause(facts)) is not None:
+        return _despite(idle, candidates)
     if facts.other_jobs:
         return _despite(_not_started(facts), candidates)
     if spec.keys and not lease.term:
@@ -253,10 +251,10 @@ def _what_is_provided(facts: Facts, spec: Spec | None) -> str:
 
 def _not_started(facts: Facts) -> Cause:
     """Return the state of a key that was never used, in a set of jobs."""
-    message = "no job with this name has ever started"
+    message = "no job with this name was ever added or started"
     if similar := [f"{facts.parent}/{key}" for key in similar_words(facts.part, facts.other_jobs)]:
         return _misspelt(facts, causes.JOB_NOT_STARTED, message, similar)
-    advice = "If it should have run, read the log of its scheduler. To list the jobs that have"
+    advice = "If it should have run, read the log of a replica that has the job. To list the other jobs"
     return Cause(causes.JOB_NOT_STARTED, message, advice, commands.own(facts, "why", facts.parent))
 
 
@@ -275,32 +273,31 @@ def _set_cause(facts: Facts, lease: LeaseFacts, spec: Spec, candidates: Named) -
         if cause is None and parts.held < spec.shards:
             cause = _unowned(facts, spec, parts, candidates)
     elif cause is None and not any(one.reason in MAY_LOCK for _, one in candidates):
-        # Without the pods, only the grants show that there are other callers.
-        is_unused = lease.is_idle and parts is not None and not parts.held
-        cause = _commonest_obstacle(candidates) if facts.pods or is_unused else None
+        cause = _commonest_obstacle(candidates) if facts.pods or _serves_nobody(facts, lease, candidates) else None
     if cause is not None:
         # The operator's message has its own summary.
         return cause if cause is facts.reported else replace(cause, message=f"{summary}; {cause.message}")
+    jobs = facts.jobs or {}
+    failing = troubled(jobs)
     listing = () if lease.is_copy else ("To list the holders", commands.own(facts, "get", facts.name))
-    if facts.jobs and (names := troubled(facts.jobs)):
+    if names := failing or running(jobs) or list(facts.added_jobs):
         listing = ("To look at one of these jobs", commands.own(facts, "why", names[0]))
-    return _despite(Cause(causes.HEALTHY, summary, *listing), candidates)
+    return _despite(Cause(causes.JOBS_FAILING if failing else causes.HEALTHY, summary, *listing), candidates)
 
 
-def _jobs_summary(jobs: dict[str, Job]) -> str:
-    """Count the jobs of a set, and name some that need attention. A retired job stays failed, so no reason changes."""
-    keys: defaultdict[str, list[str]] = defaultdict(list)
-    for name in troubled(jobs):
-        keys[trouble_of(jobs[name])].append(split_part(name)[1])
-    troubles = (f"{len(named)} {trouble} ({_listed(named)})" for trouble, named in sorted(keys.items()))
-    return ", ".join([f"it has {counted(len(jobs), 'job')}", *troubles])
+def _serves_nobody(facts: Facts, lease: LeaseFacts, candidates: Named) -> bool:
+    """Return whether a refusal is the state of a set of keys. Only its grants and added jobs show other callers."""
+    if any(who.field == "jobs" for who in facts.applicants or ()):
+        return True
+    has_others = {job.added_by for job in facts.added_jobs.values()} - {name for name, _ in candidates}
+    return lease.is_idle and facts.parts is not None and not facts.parts.held and not has_others
 
 
 def _holdings(spec: Spec, parts: Parts | None) -> str:
     """Return how many parts of a set are held, and by whom."""
     if parts is None:
         return f"this is a set of {kind_of(spec)}"
-    owners = _listed([f"{name} ({count})" for name, count in parts.ranked()])
+    owners = listed([f"{name} ({count})" for name, count in parts.ranked()])
     by = f", by {owners}" if owners else ""
     if spec.shards:
         return f"{parts.held} of {kind_of(spec)} owned{by}"
@@ -427,6 +424,17 @@ def _holders_obstacle(facts: Facts, holder: Leader, pod: PodFacts | None) -> Cau
     return cause and replace(cause, message=f"it {cause.message}")
 
 
+def _refused_as_undeclared(facts: Facts) -> list[Applicant]:
+    return [who for who in facts.applicants or () if who.cause == causes.NOT_DECLARED]
+
+
+def _is_used_as_set(facts: Facts) -> bool:
+    """Return whether a name without a declaration has held keys, or else only callers that ask for parts of it."""
+    asked = [who.name for who in _refused_as_undeclared(facts)]
+    has_been_single = facts.lease is not None and facts.lease.is_automatic and facts.lease.term > 0
+    return facts.has_held_parts or (bool(asked) and all(split_part(name)[1] for name in asked) and not has_been_single)
+
+
 def _not_declared(facts: Facts) -> Cause:
     if facts.has_resource:
         if facts.reported is not None and facts.reported.reason == causes.SET_MISMATCH:
@@ -437,29 +445,40 @@ def _not_declared(facts: Facts) -> Cause:
             "Check that the operator is running, and read the conditions",
             commands.kubectl(facts, "describe", "leaderlease", facts.short_name),
         )
+    refused = _refused_as_undeclared(facts)
+    is_job = any(who.is_job for who in refused)
+    is_set = bool(facts.part) or _is_used_as_set(facts)
     message = "there is no such LeaderLease" if facts.has_resource is False else "the lease is not declared"
-    if facts.part:
+    if is_set:
         message = f"the set {facts.parent} is not declared"
+    if refused:
+        message += f", so the nodes have refused {listed(sorted({who.identity for who in refused}))}"
     similar = similar_leases(facts.parent, facts.names)
-    is_set = bool(facts.part) or facts.has_held_parts
     if facts.has_held_parts:
-        message, similar = f"the set {facts.parent} is not declared, but some of its keys are still held", []
+        message, similar = f"{message}, but some of its keys are still held", []
     stopped = next((one for one in facts.workloads if facts.short_name in one.leases and one.failure), None)
-    if stopped is not None:
-        message += f" (similar names: {', '.join(similar)})" if similar else ""
-        message += f", and {stopped.name} cannot create pods: {stopped.failure}"
-    elif similar:
+    # Sets of jobs have the same name in many namespaces, so a similar name is weak evidence of a mistake.
+    if similar and stopped is None and not is_job:
         return _misspelt(facts, causes.NOT_DECLARED, message, similar)
+    message += f" (similar names: {', '.join(similar)})" if similar else ""
+    if stopped is not None:
+        message += f", and {stopped.name} cannot create pods: {stopped.failure}"
     if facts.is_kubectl:
         replacing = "".join(f" and with replaces: {lease}" for lease in _leases_to_seal(facts)[:1])
         advice = f"Create a LeaderLease with this name{replacing}, or choose one of those that exist"
         if is_set:
             advice = f"Create the LeaderLease {facts.short_name} with keys or shards, or choose one of those that exist"
+        if is_job:
+            fields = f"{'keys: true and ' if is_set else ''}leaseDuration: {JOB_DURATION_S}s"
+            advice = f"Create the LeaderLease {facts.short_name} with {fields}, or choose one of those that exist"
         return Cause(causes.NOT_DECLARED, message, advice, commands.kubectl(facts, "get", "leaderleases"))
     if facts.part and facts.whole is None:
         # The command is not printed, because it would end a single lease of that name.
         advice = "Declare it with --keys or --shards COUNT, unless that name is a single lease. To check"
         return Cause(causes.NOT_DECLARED, message, advice, commands.own(facts, "why", facts.parent))
+    if is_job:
+        command = commands.declare(facts, Spec(1_000 * JOB_DURATION_S, keys=is_set))
+        return Cause(causes.NOT_DECLARED, message, "Unless the name is misspelt, declare it for jobs", command)
     if is_set:
         advice = (
             f"Declare it, {RESTART}. For scheduled jobs, use a duration of {JOB_DURATION_S}s. "
@@ -508,12 +527,12 @@ def _locks_waiting(facts: Facts, era: int) -> Cause:
 
 
 def _electing(facts: Facts, waiting: list[str]) -> Cause:
-    message = f"the lease is being granted; waiting: {_listed(waiting)}" if waiting else "the lease is changing hands"
+    message = f"the lease is being granted; waiting: {listed(waiting)}" if waiting else "the lease is changing hands"
     stalled = [node.status.name for node in facts.nodes if node.status is not None and node.status.is_disk_stalled]
     if stalled:
-        message += f". Writes wait for the stalled disk of {_listed(stalled)}"
+        message += f". Writes wait for the stalled disk of {listed(stalled)}"
     if facts.replaces and waiting and not stalled:
-        return _polling(facts, f"; waiting: {_listed(waiting)}")
+        return _polling(facts, f"; waiting: {listed(waiting)}")
     advice = "If this lasts, check that the candidates are not frozen or cut off, and then the nodes"
     return Cause(causes.ELECTING, message, advice, commands.own(facts, "status"))
 
@@ -566,7 +585,7 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
     spec = lease.spec
     is_restricted = spec is not None and bool(spec.identities or spec.service_accounts or spec.pods is not None)
     if is_restricted and facts.pods is None and facts.unasked:
-        message = f"nobody leads, and a candidate may have been refused at {_listed(list(facts.unasked))}"
+        message = f"nobody leads, and a candidate may have been refused at {listed(list(facts.unasked))}"
         return Cause(causes.UNKNOWN, message, "Repeat the command when it can reach every node")
     message = "the lease has never been held, and no candidate is known"
     if lease.term:
@@ -596,10 +615,5 @@ def _commonest_obstacle(candidates: Named) -> Cause | None:
 def _about(candidates: Named) -> Cause:
     """Return the cause of the first candidate as a sentence, with the names of others that have the same reason."""
     (name, cause), *others = candidates
-    also = f" (also {_listed([other for other, _ in others])})" if others else ""
+    also = f" (also {listed([other for other, _ in others])})" if others else ""
     return replace(cause, message=f"{name} {cause.message}{also}")
-
-
-def _listed(names: list[str]) -> str:
-    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    return ", ".join(names[:NAMED_MAX]) + more

@@ -61,11 +61,24 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     """Whether that period lies in the future, so that the calls of all periods before it are skipped."""
 
 
+class AddedJob(msgspec.Struct, frozen=True, kw_only=True):
+    """A scheduled job that a caller has asked for, and that has never started.
+
+    Attributes:
+        added_by: The identity of its first caller.
+        since_ms: The time from which its ticks count, by that caller's clock. None if the nodes do not report it.
+    """
+
+    added_by: str
+    since_ms: int | None
+
+
 class JobListing(msgspec.Struct, frozen=True):
     """The jobs below a prefix, by name and in order. ``note`` says why they are missing or may be out of date."""
 
     jobs: dict[str, Job] = {}
     note: str = ""
+    added: dict[str, AddedJob] = {}
 
     @property
     def if_known(self) -> dict[str, Job] | None:
@@ -86,6 +99,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
         notes: Facts that could not be read, and why.
         job: None unless a scheduled job with this name is known to have started.
         jobs: The jobs of a set of keys, by name. None for other leases, or if they could not be listed.
+        added_jobs: The job with this name, or the jobs of this set, that have never started.
     """
 
     name: str
@@ -100,3 +114,4 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...] = ()
     job: Job | None = None
     jobs: dict[str, Job] | None = None
+    added_jobs: dict[str, AddedJob] = {}

@@ -4,7 +4,7 @@ import msgspec
 
 from leaderlease.base.parsing.names import split_part
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.explanation import Job, Leader, Term
+from leaderlease.diagnosis.explanation import AddedJob, Job, Leader, Term
 from leaderlease.diagnosis.sets import Parts
 from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec, Transition
 from leaderlease.wire.session.job_records import JobRecord
@@ -251,6 +251,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         other_jobs: For a key that was never used, the keys of the jobs in its set.
         record: The record of a scheduled job with this name. None if it is unknown.
         jobs: The jobs of a set of keys. None if they are unknown.
+        added_jobs: Its jobs that have never started.
         wanted: The declaration that the LeaderLease asks for, if that is known.
         nodes: The nodes that were asked.
         unasked: The members whose candidates are unknown.
@@ -283,6 +284,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     other_jobs: tuple[str, ...] = ()
     record: JobRecord | None = None
     jobs: dict[str, Job] | None = None
+    added_jobs: dict[str, AddedJob] = {}
     wanted: Spec | None = None
     nodes: tuple[NodeFacts, ...] = ()
     unasked: tuple[str, ...] = ()
@@ -330,6 +332,11 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     def spec(self) -> Spec | None:
         """The declaration, or None if there is none or it is unknown."""
         return self.lease.spec if self.lease is not None else None
+
+    @property
+    def nodes_now_ms(self) -> int:
+        """The time of the nodes. If they agree on none, that of the reader, or 0."""
+        return self.agreed_ms or self.now_ms
 
     @property
     def is_managed(self) -> bool:

@@ -69,7 +69,7 @@ def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 @pytest.mark.parametrize("line", [f"get {SET}", f"get {SET}/", "get --prefix shop/", "get", f"why {SET}"])
 def test_command_lists_each_job_in_text_and_json(ask: Cli, line: str) -> None:
     ran = ask(*line.split())
-    assert (ran.code, results(ran.out).items() >= RESULTS.items()) == (0, True), ran.out
+    assert (ran.code, results(ran.out).items() >= RESULTS.items()) == (77 if "why" in line else 0, True), ran.out
     assert re.search(rf"{SET}/a .* ago .*\n", ran.out)
     assert re.search(rf"{SET}/b .* never .*\n", ran.out)
     found = json.loads(ask(*line.split(), "-o", "json").out)["jobs"]
@@ -82,9 +82,9 @@ def test_items_and_names_of_a_set_are_only_its_held_leases(ask: Cli) -> None:
     assert [one["name"] for one in json.loads(ask("get", SET, "-o", "json").out)["items"]] == [f"{SET}/d"]
 
 
-def test_why_names_the_troubled_jobs_of_a_healthy_set_and_leads_to_one(ask: Cli, endpoints: str) -> None:
+def test_why_names_the_troubled_jobs_of_a_set_and_leads_to_one(ask: Cli, endpoints: str) -> None:
     answer = why(ask, SET, endpoints)
-    assert (answer["code"], answer["reason"], answer["notes"]) == (0, "Healthy", [])
+    assert (answer["code"], answer["reason"], answer["notes"]) == (77, "JobsFailing", [])
     names(answer["message"], "4 jobs", "1 failed (b)", "1 unfinished (c)")
     assert ask(*answer["command"].split()[1:]).out.startswith(f"{SET}/b: JobFailed")
 
@@ -123,9 +123,9 @@ def test_get_asks_for_jobs_beside_the_leases_and_not_at_all_for_names(
         steps.append("leases are listed")
         return found
 
-    async def note_jobs(client: Client, prefix: str) -> Any:
+    async def note_jobs(client: Client, prefix: str, **named: Any) -> Any:
         steps.append("jobs are asked for")
-        return await list_jobs(client, prefix)
+        return await list_jobs(client, prefix, **named)
 
     monkeypatch.setattr(Client, "list", note_leases)
     monkeypatch.setattr(queries, "list_jobs", note_jobs)
@@ -142,6 +142,15 @@ def test_summary_is_short_and_begins_with_the_failed_job(ask: Cli, endpoints: st
     for ran in (ask("get", "--prefix", "many/"), ask("why", "many/jobs")):
         assert list(results(ran.out)) == ["many/jobs/z", *list(steps)[: JOBS_SHOWN - 1]]
         names(ran.out, "and 3 more")
+
+
+def test_advice_for_a_retired_job_makes_its_set_healthy(ask: Cli, endpoints: str) -> None:
+    assert ask("declare", "retired/jobs", "--keys").code == 0
+    record(endpoints, {"retired/jobs/report": FAILED})
+    assert why(ask, "retired/jobs", endpoints)["reason"] == "JobsFailing"
+    clear = ("run", "--endpoints", endpoints, "--lease", "retired/jobs/report", "--once-per", "1s", "--", "true")
+    subprocess.run([sys.executable, "-m", "leaderlease", *clear], check=True, timeout=PATIENCE_S)
+    assert why(ask, "retired/jobs", endpoints)["code"] == 0
 
 
 def test_list_that_fails_leaves_the_leases_and_says_so(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -171,8 +180,8 @@ async def test_job_whose_lease_was_read_too_early_is_not_unfinished(
 def test_why_prefers_a_current_list_and_says_if_no_node_has_one(
     ask: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch, stale: int
 ) -> None:
-    async def list_while_catching_up(client: Client, prefix: str) -> Any:
-        found = await list_jobs(client, prefix)
+    async def list_while_catching_up(client: Client, prefix: str, **named: Any) -> Any:
+        found = await list_jobs(client, prefix, **named)
         is_stale = client.endpoint in endpoints.split(",")[:stale]
         return replace(found, items=found.items[:1], is_stale=True) if is_stale else found
 

@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import json
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -13,7 +15,7 @@ import pytest
 
 from integration.cli.test_why import until_reason, why
 from integration.node.test_auth import Secured
-from leaderlease import blocking
+from leaderlease import Jobs, blocking
 from leaderlease.cli import lease_facts
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.plugin.kubectl import Kubectl
@@ -23,8 +25,9 @@ from leaderlease.client.sdk import Client
 from leaderlease.local.quorum import LocalQuorum
 from support.commands import Cli
 from support.durations import LONG_LEASE
+from support.refusals import names
 from support.tables import first_in_ci
-from support.waiting import PATIENCE_S
+from support.waiting import PATIENCE_S, until
 from unit.node.engine.requests.test_accounts import ACCOUNTS, token_of
 from unit.node.engine.requests.test_auth import ISSUER, KEY, jwks
 
@@ -85,6 +88,36 @@ def test_record_that_is_not_reported_in_time_leaves_the_answer_about_the_lease(
     monkeypatch.setattr(lease_facts, "read_record", lambda *_: asyncio.Event().wait())
     answer = until_reason(cli, "jobs/silent", endpoints, "NoCandidate")
     assert (answer["job"], any("job" in note for note in answer["notes"])) == (None, True)
+
+
+def test_jobs_are_explained_from_the_missing_set_to_a_run_that_hangs(cli: Cli, endpoints: str) -> None:
+    jobs, has_started, may_end = Jobs(endpoints=endpoints), threading.Event(), threading.Event()
+    jobs.add("0 0 29 2 *", "own/jobs/rare", lambda run: None, timezone="UTC")
+    with jobs:
+        undeclared = until_reason(cli, "own/jobs", endpoints, "NotDeclared")
+        (caller,) = (one["name"] for one in undeclared["candidates"])
+        names(undeclared["message"], caller)
+        assert why(cli, "own/jobs/rare", endpoints)["command"] == undeclared["command"]
+        assert cli(*undeclared["command"].split()[1:]).code == 0
+
+        added = until_reason(cli, "own/jobs/rare", endpoints, "JobAdded")
+        assert (added["code"], added["job"], added["added_jobs"]["own/jobs/rare"]["added_by"]) == (77, None, caller)
+        of_set = why(cli, "own/jobs", endpoints)
+        assert (of_set["code"], of_set["jobs"], of_set["added_jobs"]) == (0, {}, added["added_jobs"])
+        assert json.loads(cli("get", "own/jobs", "--endpoints", endpoints, "-o", "json").out)["jobs"] == {}
+        misspelt = why(cli, "own/jobs/rares", endpoints)
+        assert (misspelt["reason"], misspelt["command"]) == ("JobNotStarted", of_set["command"])
+
+        jobs.add("1s", "own/jobs/stuck", lambda run: (has_started.set(), may_end.wait()))
+        try:
+            until("the job starts", has_started.is_set)
+            hung = why(cli, "own/jobs/stuck", endpoints)
+            names(why(cli, "own/jobs", endpoints)["command"], "own/jobs/stuck")
+        finally:
+            may_end.set()
+    assert (hung["reason"], hung["job"]["result"]) == ("Held", "Running")
+    names(hung["message"], f"{caller} acquired the lease")
+    names(hung["advice"], "kill", caller)
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from leaderlease.client.queries import raise_record
 from leaderlease.diagnosis.jobs import read_jobs
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
-from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S
 
@@ -42,7 +42,7 @@ def record(quorum: LocalQuorum, steps: dict[str, int], *, ago_s: int = HOUR_S) -
 
 @pytest.fixture(scope="module", autouse=True)
 def jobs(quorum: LocalQuorum) -> None:
-    """A set with every result, a sound set, a set with an unfinished job, and a job with a lease of its own."""
+    """A set with every result, a sound one with an added job, one with an unfinished job, and a single job."""
     with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
         client.declare("shop/jobs", keys=True, duration="10m")
         client.declare("shop/sound", keys=True)
@@ -53,6 +53,7 @@ def jobs(quorum: LocalQuorum) -> None:
     record(quorum, {"shop/jobs/backup": SUCCEEDED, "shop/jobs/import": STARTED, "shop/jobs/mails": STARTED})
     record(quorum, {"shop/jobs/report": FAILED, "shop/sound/backup": SUCCEEDED})
     record(quorum, {"shop/tenants/sync": STARTED, "shop/single": FAILED})
+    record(quorum, {"shop/sound/new": NO_STEP})
 
 
 def test_row_counts_the_jobs_of_its_set_or_lease(ui: Ui) -> None:
@@ -132,6 +133,17 @@ def test_job_at_rest_lacks_no_leader_and_has_one_named_time_zone(browser: Browse
         page.get_by_role("searchbox").fill("rest/")
         expect(page.locator(".list-body .state")).to_have_text(["1 job"])
         expect(page.get_by_role("radio", name="No leader 0")).to_be_attached()
+
+
+def test_added_job_is_no_fault_and_has_no_row_in_its_set(page: Page, ui: Ui) -> None:
+    from playwright.sync_api import expect
+
+    page.goto(f"{ui.url}#/leases/shop/sound/new")
+    expect(page.locator(".verdict.good .reason")).to_have_text("JobAdded")
+    expect(page.locator(".verdict")).to_contain_text(f"{MARKUP} has added it")
+    page.goto(f"{ui.url}#/leases/shop/sound")
+    expect(page.locator(".verdict.good .message")).to_contain_text("1 added but not started yet (new)")
+    expect(page.get_by_role("group", name="Jobs", exact=True).get_by_role("link")).to_have_text(["backup"])
 
 
 def test_job_that_has_never_started_is_not_called_free(ui: Ui) -> None:

@@ -9,7 +9,7 @@ import { terms } from "./timeline.js";
 
 const PERIOD_MS = 500;
 const TONES = { Held: "good", Waiting: "quiet" };
-const SOUND = ["Held", "Healthy", "Free", "JobSucceeded"];
+const SOUND = ["Held", "Healthy", "Free", "JobSucceeded", "JobAdded"];
 
 export class LeasePane {
   #store;
@@ -58,7 +58,7 @@ export class LeasePane {
     const [namespace, set, key] = this.#name.split("/");
     const isKey = key !== undefined && this.#store.leases.get(`${namespace}/${set}`)?.parts?.shards === 0;
     // Between two runs of a job, or two uses of a key, nobody is meant to lead.
-    const idleTitle = explanation?.job ? "Not running" : isKey ? "Free" : "";
+    const idleTitle = explanation?.job || explanation?.added_jobs[this.#name] ? "Not running" : isKey ? "Free" : "";
     // Each part keeps its place, so that a part that appears does not take the focus from a later one.
     const parts = explanation
       ? [verdict(explanation, jobs, isCurrent), jobTable(jobs, this.#jobFilter, isCurrent),
@@ -75,9 +75,8 @@ export class LeasePane {
 }
 
 function verdict({ reason, message, advice, command }, jobs, isCurrent) {
-  // Programs get the reason Healthy also for a set with failed jobs.
-  const trouble = reason === "Healthy" && troubles(jobs);
-  const tone = !isCurrent ? "quiet" : SOUND.includes(reason) && !trouble ? "good" : "warn";
+  const trouble = reason === "JobsFailing" && troubles(jobs);
+  const tone = !isCurrent ? "quiet" : SOUND.includes(reason) ? "good" : "warn";
   const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
   return h(`div.verdict.${tone}`, {},
     h("p.reason", { role: "status" }, badge(tone, isCurrent ? trouble || reason : "Out of date")),

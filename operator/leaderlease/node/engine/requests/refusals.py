@@ -39,10 +39,13 @@ class Refusals:
         self._leases: dict[str, dict[str, tuple[int, Applicant | EndpointRefusal]]] = {}
         """The time and the refusal, by lease name and identity. Both levels are ordered from oldest to newest."""
 
-    def add(self, name: str, holder: Holder, why: Refusal) -> None:
+    def add(self, name: str, holder: Holder, why: Refusal, *, is_job: bool = False) -> None:
         """Record that a request for the lease ``name`` was refused."""
         text = why.text[:TEXT_CHARS_MAX]
-        self._keep(name, Applicant(holder.name, holder.pod_uid, refusal=text, cause=why.cause, field=why.field))
+        refused = Applicant(
+            holder.name, holder.pod_uid, refusal=text, cause=why.cause, field=why.field, name=name, is_job=is_job
+        )
+        self._keep(name, refused)
 
     def note(self, name: str, reported: EndpointRefusal) -> None:
         """Record the refusal that a Lease endpoint reports, or withdraw its previous one if there is no code."""

@@ -10,7 +10,7 @@ from leaderlease.node.engine.requests.freshness import CATCH_UP_MAX_MS
 from leaderlease.paxos.messages import Accept, Chosen, Release, Renew
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import MESSAGE_BYTES_MAX
-from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobInfo
 from support.core import ALICE
 from support.jobs import ask, stored_jobs
 from support.nodes import NAME, Cluster, declare, hang_disk, holding, of_kind
@@ -54,6 +54,17 @@ def test_prefix_selects_the_jobs_of_sets_and_of_single_leases(cluster: Cluster) 
     assert list(steps(cluster, prefix="shops/", after="bank/")) == ["shops/other"]
     declare(cluster, None)
     assert steps(cluster) == {}
+
+
+def test_added_job_is_listed_only_on_request_and_does_not_run(cluster: Cluster) -> None:
+    ask(cluster, FAILED, name=REPORT)
+    added = ask(cluster, NO_STEP, name=BACKUP)
+    holding(cluster, name=BACKUP)
+    assert (steps(cluster), [name for name, _ in cluster[3].sessions.jobs.known()]) == ({REPORT: FAILED}, [REPORT])
+    client = cluster[3].client()
+    client.tell(wire.JobsRequest(1, BACKUP, with_added=True))
+    cluster.run(ANSWER_MS)
+    assert client.inbox[0].items == (JobInfo(BACKUP, added, is_running=False),)
 
 
 def test_s18_node_that_was_down_lists_what_it_has_missed(cluster: Cluster) -> None:
