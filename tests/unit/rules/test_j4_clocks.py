@@ -110,7 +110,7 @@ def test_j4_node_that_has_just_started_waits_for_a_member_that_connects_later() 
     cluster = Cluster()
     cluster.ahead_ms["1"] = YEAR_MS
     cluster.crash(3)
-    client = send(cluster, 1, start_s=START_S + YEAR_S)
+    client = send(cluster, SUCCEEDED)  # Both known clocks allow the period, but the time of success would be wrong.
     cluster.run(ANSWER_MAX_MS / 2)
     cluster.restart(3)
     ping(cluster)
