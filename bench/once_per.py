@@ -32,8 +32,7 @@ from leaderlease.cli.bench.sessions import CA_FILE, tls_options
 from leaderlease.client.jobs.schedules import parse_schedule
 from leaderlease.client.queries import raise_record
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
-from leaderlease.node.engine.requests.job_records import JOBS_MAX
-from leaderlease.wire.session.job_records import SUCCEEDED
+from leaderlease.wire.session.job_records import JOBS_MAX, SUCCEEDED
 
 JOBS = "bench/jobs"
 DURATION = "3s"

@@ -14,8 +14,7 @@ from leaderlease.cli.bench.scenarios import cpu_seconds, rss_mib
 from leaderlease.client.queries import raise_record
 from leaderlease.client.sdk import TIMEOUT_S, Client
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.node.engine.requests.job_records import JOBS_MAX
-from leaderlease.wire.session.job_records import SUCCEEDED
+from leaderlease.wire.session.job_records import JOBS_MAX, SUCCEEDED
 
 SCRAPES = 21
 
