@@ -16,6 +16,7 @@ import pytest
 
 from e2e.harness import audit, kube, stock
 from e2e.harness.findings import findings
+from e2e.harness.job_pods import JobPods
 from e2e.harness.many import Crowd, gather
 from e2e.harness.members import spread_members
 from e2e.harness.pod_logs import SIDECAR, following
@@ -151,6 +152,14 @@ def work(space: str, tmp_path: Path) -> Iterator[Work]:
         yield made
     made.check()
     made.check_losses(logs.log(container=SIDECAR))
+
+
+@pytest.fixture
+def job_pods(space: str, tmp_path: Path) -> Iterator[JobPods]:
+    """Yield an application with scheduled jobs, and print the logs of its pods at teardown."""
+    with following(space) as logs:
+        yield JobPods(space, tmp_path / "work")
+    print(logs.log())
 
 
 @pytest.fixture
