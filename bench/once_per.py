@@ -88,13 +88,13 @@ class Site:
 
 
 @contextlib.contextmanager
-def new_site(*, has_tls: bool, has_job: bool = True) -> Iterator[Site]:
+def new_site(*, has_tls: bool, has_job: bool = True, duration: str = DURATION) -> Iterator[Site]:
     with tempfile.TemporaryDirectory(prefix="leaderlease-once-per-") as name:
         folder = Path(name)
         with LocalQuorum(folder, options=tls_options(folder) if has_tls else ()) as quorum:
             site = Site(quorum, (None, None, folder / CA_FILE) if has_tls else None)
             with blocking.connect(quorum.endpoints, tls=site.tls) as client:
-                client.declare(JOBS, duration=DURATION, keys=True)
+                client.declare(JOBS, duration=duration, keys=True)
             if has_job:
                 site.job(lambda: None)()
             yield site
