@@ -79,7 +79,6 @@ OF_JOBS = {
     "django-gunicorn": django(GUNICORN),
     "django-uwsgi": django(UWSGI),
     "flask-gunicorn": flask(f"{GUNICORN} wsgi:app"),
-    "flask-debug": flask("flask run --debug --no-reload", is_interrupted=True),
     "preload": preloaded(PRELOAD),
     "gevent": preloaded(f"{PRELOAD} --worker-class gevent"),
     "fastapi": fastapi(replace(SCRIPT.text, "def report", "async def report")),
@@ -87,6 +86,7 @@ OF_JOBS = {
 }
 CELERY = Server("tasks.py", block(PAGE, "python", "# tasks.py\n"), command(DOCS / PAGE, "celery --app tasks worker"))
 SERVERS = OF_JOBS | {
+    "flask-debug": flask("flask run --debug --no-reload", is_interrupted=True),
     "celery": CELERY,
     "cron": Server("cron.py", CRON, "python cron.py", processes=1, has_waiting_calls=True, is_interrupted=True),
 }
@@ -103,7 +103,7 @@ def test_first_recipe_runs_against_dev_without_a_declaration(project: Project) -
     dev = project.launch(f"leaderlease dev --nodes 1 --port {port}")
     until("the quorum runs", lambda: messages.DEV_IS_READY in dev.output)
     project.variables["LEADERLEASE_ENDPOINTS"] = f"127.0.0.1:{port}"
-    project.write(SCRIPT, replace(SCRIPT.text, NIGHTLY, '"5s"'))
+    project.write(SCRIPT, re.sub(r"@jobs.every.*", command(DOCS / PAGE, '@jobs.every("5s"'), SCRIPT.text))
     for _ in range(2):
         project.add_replica(SCRIPT)
 
