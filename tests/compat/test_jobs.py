@@ -1,6 +1,7 @@
 """The records of scheduled jobs survive a rollback and another upgrade, and work in a mixed quorum."""
 
 import json
+import queue
 import time
 from functools import partial
 from pathlib import Path
@@ -9,7 +10,7 @@ import pytest
 
 from compat.mixed import LATEST, mixed_quorum, restart_as, stop_cleanly, versions
 from compat.shell import Shell
-from leaderlease import Client, blocking
+from leaderlease import Client, Jobs, blocking
 from leaderlease.client.queries import raise_record, read_record
 from leaderlease.node.engine.requests.job_limits import PERIOD
 from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
@@ -17,7 +18,7 @@ from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, Job
 from support.durations import LONG_LEASE
 from support.processes import Quorum, wait_connected
 from support.releases import CURRENT, Code, unpack
-from support.waiting import PATIENCE_S
+from support.waiting import PATIENCE_S, until
 
 SET = "shop/jobs"
 START_S = 1_700_000_000
@@ -150,3 +151,17 @@ def test_j1_first_read_on_disk_blocks_no_start_after_a_rollback_and_survives_it(
         for node in quorum.nodes:
             restart_as(quorum, node)
         assert quorum.ask(partial(read_record, name=f"{SET}/d")) == kept
+
+
+@pytest.mark.slow
+def test_jobs_makes_up_for_a_missed_tick_at_nodes_of_the_latest_release(tmp_path: Path) -> None:
+    with mixed_quorum(tmp_path, [unpack(LATEST)] * 3) as quorum:
+        declare_set(quorum)
+        jobs, periods = Jobs(endpoints=quorum.endpoints), queue.Queue()
+        jobs.add("10s", f"{SET}/report", lambda run: periods.put(run.period))
+        with jobs:
+            first = periods.get(timeout=PATIENCE_S)
+        until("a tick has passed", lambda: time.time() > first + 10)
+        with jobs:
+            assert periods.get(timeout=PATIENCE_S) == first + 10
+        assert quorum.ask(partial(read_record, name=f"{SET}/report")).rank == (first + 10, SUCCEEDED)

@@ -278,11 +278,12 @@ def _set_cause(facts: Facts, lease: LeaseFacts, spec: Spec, candidates: Named) -
         # The operator's message has its own summary.
         return cause if cause is facts.reported else replace(cause, message=f"{summary}; {cause.message}")
     jobs = facts.jobs or {}
-    failing = troubled(jobs)
+    # Nothing can clear a period in the future, so it would hide all other states of the set until then.
+    is_failing = any(not jobs[name].is_ahead for name in troubled(jobs))
     listing = () if lease.is_copy else ("To list the holders", commands.own(facts, "get", facts.name))
-    if names := failing or running(jobs) or list(facts.added_jobs):
+    if names := troubled(jobs) or running(jobs) or list(facts.added_jobs):
         listing = ("To look at one of these jobs", commands.own(facts, "why", names[0]))
-    return _despite(Cause(causes.JOBS_FAILING if failing else causes.HEALTHY, summary, *listing), candidates)
+    return _despite(Cause(causes.JOBS_FAILING if is_failing else causes.HEALTHY, summary, *listing), candidates)
 
 
 def _serves_nobody(facts: Facts, lease: LeaseFacts, candidates: Named) -> bool:

@@ -39,7 +39,7 @@ OUTAGE_PERIOD_S = 30
 SCRIPT = Server("jobs.py", block(PAGE, "python", "# jobs.py\n"), command(DOCS / PAGE, "python jobs.py"), processes=1)
 START = f"from jobs import jobs\n{command(DOCS / PAGE, 'jobs.start()')}\n"
 GUNICORN = "gunicorn --workers 2"
-UWSGI = f"uwsgi --master --processes 2 --die-on-term {command(DOCS / PAGE, '--lazy-apps')} --module"
+UWSGI = f"uwsgi --master --processes 2 {command(DOCS / PAGE, '--lazy-apps')} --module"
 PRELOAD = "gunicorn --preload --workers 2 --config python:gunicorn_app gunicorn_app:app"
 
 

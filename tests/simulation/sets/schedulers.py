@@ -13,6 +13,7 @@ from leaderlease.client.core.ticks import Length
 from leaderlease.client.jobs.execution import Work
 from leaderlease.client.jobs.run import Checks
 from leaderlease.client.jobs.scheduler import REFUSED_MAX_S, Scheduler
+from leaderlease.client.queries import read_record
 from simulation.sets.machines import Machines
 from simulation.sets.referee import Referee
 from simulation.sets.stage import FAULTS_S, FINISH_S, Stage, run_stage
@@ -54,7 +55,7 @@ class SchedulerWorld(Stage):
         self.plans = {
             name: Plan(Length(chance.choice((2.5, 4, 10))), chance.choice((math.inf, 2)), chance.choice((1, 3, 3)))
             for name in JOBS
-        } | {RARE: Plan(Length(RARE_TICK_S))}
+        } | {RARE: Plan(Length(RARE_TICK_S / 2))}
         self._starts: dict[str, Counter[int]] = {name: Counter() for name in self.plans}
         self._runs: dict[str, Run] = {}
         self._replicas: list[Replica] = []
@@ -83,11 +84,12 @@ class SchedulerWorld(Stage):
         await asyncio.gather(*self._tasks)
         if self._violations:
             raise self._violations[0]
-        self._check_progress(calm_s)
+        await self._check_progress(calm_s)
 
-    def _check_progress(self, calm_s: float) -> None:
-        if not self._starts[RARE][RARE_TICK_S]:
-            raise Violation(f"made up: {RARE} has never run its tick")
+    async def _check_progress(self, calm_s: float) -> None:
+        async with self._connect("checker") as client:  # The faults can use up its starts without a run.
+            if (await read_record(client, RARE)).start_s != RARE_TICK_S:
+                raise Violation(f"made up: {RARE} has never started its tick")
         for name in JOBS:
             length_s = self.plans[name].schedule.length_s
             for number in range(math.ceil(calm_s / length_s), int((calm_s + CALM_S) / length_s)):

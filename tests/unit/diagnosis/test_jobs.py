@@ -130,7 +130,7 @@ def test_added_job_is_reported_with_its_first_caller(ask: Any, added_s: int, sin
         (replace(DONE, step=1), True, "Healthy"),
         (replace(DONE, step=FAILED), False, "JobsFailing"),
         (replace(DONE, step=1), False, "JobsFailing"),
-        (replace(DONE, start_s=10**6), False, "JobsFailing"),
+        (replace(DONE, start_s=10**6), False, "Healthy"),
     ],
 )
 @pytest.mark.parametrize("others", [0, 2])

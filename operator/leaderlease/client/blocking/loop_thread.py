@@ -75,7 +75,7 @@ class LoopThread:
         try:
             if self._is_stopping:
                 return
-            loop.run_forever()
+            self._run_until_stopped(loop)
             if left := asyncio.all_tasks(loop):
                 for task in left:
                     task.cancel()
@@ -83,3 +83,15 @@ class LoopThread:
             loop.run_until_complete(loop.shutdown_asyncgens())
         finally:
             loop.close()
+
+    def _run_until_stopped(self, loop: asyncio.AbstractEventLoop) -> None:
+        loop.run_forever()
+
+
+class SharedLoopThread(LoopThread):
+    """For functions of the application. If one exits or stops the loop, that ends none of the others."""
+
+    def _run_until_stopped(self, loop: asyncio.AbstractEventLoop) -> None:
+        while not self._is_stopping:
+            with suppress(SystemExit, KeyboardInterrupt):  # The task that has raised it still reports it.
+                loop.run_forever()

@@ -3,6 +3,7 @@
 import asyncio
 import math
 import os
+import re
 import signal
 import threading
 import time
@@ -15,6 +16,7 @@ from leaderlease.base.parsing.values import refuse
 from leaderlease.client import arguments, callbacks, sdk
 from leaderlease.client.arguments import Seconds
 from leaderlease.client.blocking.client import Client as BlockingClient
+from leaderlease.client.cancellations import this_task
 from leaderlease.client.identity import default_identity
 from leaderlease.client.jobs.execution import Work
 from leaderlease.client.jobs.run import Run, as_current
@@ -25,6 +27,9 @@ from leaderlease.errors import ConfigError
 
 CONCURRENCY_MAX: Final = 1_000
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
+
+_FIELD: Final = re.compile(r"\{[^\W\d]\w*[.\[}]")
+"""What is left of a name of ``once_per``, or of an f-string without its f."""
 
 
 class Jobs:
@@ -119,6 +124,8 @@ class Jobs:
         """
         plan = parse_plan(schedule, timezone=timezone, max_delay=max_delay, at_most_once=at_most_once)
         written = arguments.written_name(name)
+        if _FIELD.search(arguments.text(name, "lease name")):
+            refuse("lease name", name, "a name without a field; add one job for each value, with the value in its name")
         callbacks.check_job(function)
         callbacks.check_takes_run(function)
         work = Work(plan, function, arguments.limit(timeout))
@@ -169,7 +176,7 @@ class Jobs:
     def start(self) -> None:
         """Run the jobs in the background, until :meth:`stop` or a normal exit. Call it after any fork.
 
-        It does not wait for the quorum.
+        It does not wait for the quorum, and handles no signal. Jobs start only while the main thread lives.
 
         Raises:
             ConfigError: The jobs run already, another ``Jobs`` runs one of their names, ``tls`` or ``token`` is
@@ -203,7 +210,8 @@ class Jobs:
     def run_now(self, name: str, *, tick: datetime | None = None) -> Any:
         """Call the function of a job under its lease, in a test or by hand. Its record stays as it is.
 
-        The jobs need not be started. The call returns or raises what the function does. For an async one, await it.
+        The jobs need not be started. The call returns or raises what the function does. Inside an event loop, await
+        it if the function is async.
 
         Args:
             tick: The time for ``run.tick``. Without a zone, it is in that of the job. Defaults to the latest tick.
@@ -220,8 +228,11 @@ class Jobs:
             period = math.floor(given.replace(tzinfo=given.tzinfo or schedule.zone).timestamp())
         else:
             refuse("tick", tick, "a datetime")
-        call = self._call_async if callbacks.is_async(work.function) else self._call
-        return call(arguments.lease_name(written), work, period)
+        name = arguments.lease_name(written)
+        if not callbacks.is_async(work.function):
+            return self._call(name, work, period)
+        call = self._call_async(name, work, period)
+        return asyncio.run(call) if this_task() is None else call
 
     def _call(self, name: str, work: Work, period: int) -> object:
         with self._new_blocking_client() as client, client.acquire(name, default_identity(), timeout=0) as lease:

@@ -4,6 +4,7 @@ import asyncio
 import atexit
 import os
 import time
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -11,8 +12,7 @@ from leaderlease.base.background.prefork import ForkWait
 from leaderlease.base.background.threads import call_on_loop
 from leaderlease.client import arguments, callbacks
 from leaderlease.client.blocking.call import Call
-from leaderlease.client.blocking.loop_thread import LoopThread
-from leaderlease.client.cancellations import this_task
+from leaderlease.client.blocking.loop_thread import LoopThread, SharedLoopThread
 from leaderlease.client.jobs.execution import Work
 from leaderlease.client.jobs.run import is_in_job
 from leaderlease.client.jobs.scheduler import Scheduler
@@ -56,7 +56,7 @@ class SchedulerThread:
         """The stored name for each written one."""
         self._threads: list[tuple[LoopThread, ForkWait]] = []
         self._app_loop = app_loop
-        self._loop = self._open_loop()
+        self._loop = self._open(LoopThread())
         self._running = Call(self._loop, self._scheduler.run(grace_s))
         atexit.register(self.stop)
 
@@ -67,9 +67,10 @@ class SchedulerThread:
             raise name_taken(name)
         if written not in self._names:
             self._names[written] = name
-            if self._app_loop is None and callbacks.is_async(work.function):
-                self._app_loop = self._open_loop()
-            added_s, scheduler, loop = time.monotonic(), self._scheduler, self._app_loop
+            is_async = callbacks.is_async(work.function)
+            if is_async and self._app_loop is None:
+                self._app_loop = self._open(SharedLoopThread())
+            added_s, scheduler, loop = time.monotonic(), self._scheduler, self._app_loop if is_async else None
             call_on_loop(self._loop, lambda: scheduler.add(name, work, loop, age_s=time.monotonic() - added_s))
 
     def remove(self, written: str) -> None:
@@ -95,8 +96,7 @@ class SchedulerThread:
             return
         self._is_stopping = True
         call_on_loop(self._loop, self._scheduler.stop)
-        task = this_task()
-        if is_in_job() or (task is not None and task.get_loop() is self._app_loop):
+        if is_in_job() or self._is_in_app_loop():
             return
         self.wait()
         for written in self._names.copy():
@@ -106,8 +106,12 @@ class SchedulerThread:
         atexit.unregister(self.stop)
         self.has_ended = True
 
-    def _open_loop(self) -> asyncio.AbstractEventLoop:
-        thread = LoopThread()
+    def _is_in_app_loop(self) -> bool:
+        with suppress(RuntimeError):
+            return asyncio.get_running_loop() is self._app_loop
+        return False
+
+    def _open(self, thread: LoopThread) -> asyncio.AbstractEventLoop:
         loop = thread.open()
         self._threads.append((thread, ForkWait(loop)))
         return loop

@@ -1,6 +1,7 @@
 """``Jobs`` against a real node: its threads, its signals, ``run_now``, and bad input."""
 
 import asyncio
+import contextvars
 import itertools
 import logging
 import os
@@ -24,6 +25,7 @@ from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 from support.durations import LONG_LEASE
 from support.program import Program
 from support.refusals import names, raises
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 
 NUMBERS = itertools.count()
@@ -107,6 +109,80 @@ def test_async_with_runs_async_jobs_in_its_loop_and_waits_for_them(name):
     assert step_of(name) == SUCCEEDED
 
 
+def test_stop_from_a_callback_of_the_loop_does_not_block_the_job(name):
+    async def main():
+        jobs, stopped = Jobs(grace="1h"), asyncio.Event()
+
+        @jobs.every("1s", name)
+        async def report(run):
+            asyncio.get_running_loop().call_soon(lambda: (jobs.stop(), stopped.set()), context=contextvars.Context())
+            await stopped.wait()
+
+        async with jobs:
+            await stopped.wait()
+
+    asyncio.run(main())
+    assert step_of(name) == SUCCEEDED
+
+
+async def exit_in_a_child_task():
+    async def child():
+        sys.exit()
+
+    await asyncio.gather(child())
+
+
+async def stop_the_loop():
+    asyncio.get_running_loop().stop()
+
+
+@pytest.mark.parametrize("work", first_in_ci([exit_in_a_child_task, stop_the_loop]))
+def test_async_job_cannot_end_the_loop_of_the_others(name, work):
+    jobs, ran = Jobs(), queue.Queue()
+
+    async def first(run):
+        jobs.remove(name)
+        ran.put("first")
+        await work()
+
+    async def second(run):
+        ran.put("second")
+
+    jobs.add("1s", name, first)
+    with jobs:
+        assert ran.get(timeout=PATIENCE_S) == "first"
+        jobs.add("1s", f"{name}-second", second)
+        assert ran.get(timeout=PATIENCE_S) == "second"
+
+
+def test_async_job_takes_no_lease_after_its_loop_is_closed(admin, name, caplog):
+    async def report(run): ...
+
+    jobs = Jobs()
+    asyncio.run(jobs.__aenter__())
+    jobs.add("1s", name, report)
+    until("the error is logged", lambda: "is closed" in caplog.text)
+    jobs.stop()
+    assert admin.get(name) is None
+
+
+def test_no_job_starts_after_the_main_thread_has_ended(admin, name, tmp_path):
+    source = (
+        "import leaderlease, sys, threading\n"
+        "jobs = leaderlease.Jobs()\n"
+        "jobs.start()\n"
+        "def serve(): threading.main_thread().join(); jobs.add('1s', sys.argv[1], print); threading.Event().wait()\n"
+        "threading.Thread(target=serve).start()"
+    )
+    program = Program("application", tmp_path / "log")
+    program.launch([sys.executable, "-c", source, name], dict(os.environ))
+    try:
+        until("the error is logged", lambda: "run()" in program.output)
+    finally:
+        program.kill()
+    assert admin.get(name) is None
+
+
 def test_job_can_stop_its_jobs_which_can_then_start_again(name):
     jobs, periods = Jobs(), []
     jobs.add("1s", name, lambda run: (periods.append(run.period), jobs.stop()))
@@ -182,7 +258,6 @@ def report(run):
         time.sleep(0.01)
 
 ready = multiprocessing.get_context("fork").Event()
-import logging; logging.basicConfig(level=logging.INFO)
 jobs.run()
 """
 
@@ -205,7 +280,7 @@ def test_second_signal_ends_the_grace_and_a_forked_child_obeys_the_first(admin, 
 # --- run_now ---
 
 
-@pytest.fixture(params=["plain", "async"])
+@pytest.fixture(params=["plain", "async", "awaited"])
 def run_now(request, name):
     """Return a function that runs a nightly job of either kind, which returns what ``work`` does."""
 
@@ -215,8 +290,11 @@ def run_now(request, name):
 
         jobs = Jobs()
         jobs.add("30 2 * * *", name, work if request.param == "plain" else awaited, timezone="Europe/Berlin")
-        result = jobs.run_now(name, **options)
-        return result if request.param == "plain" else asyncio.run(result)
+
+        async def main():
+            return await jobs.run_now(name, **options)
+
+        return asyncio.run(main()) if request.param == "awaited" else jobs.run_now(name, **options)
 
     return call
 
@@ -258,6 +336,7 @@ def generator(run):
         ({"timezone": None}, ["timezone"]),
         ({"timezone": "Europe/Berlim"}, ["timezone", "Berlim"]),
         ({"name": "report"}, ["name", "report"]),
+        ({"name": "./jobs/sync-{tenant}"}, ["name", "{tenant}", "field"]),
         ({"function": lambda: None}, ["function", "run"]),
         ({"function": lambda run, tenant: None}, ["function", "run"]),
         ({"function": partial(nothing, "tenant")}, ["function", "run"]),

@@ -193,6 +193,34 @@ def test_late_call_of_an_expression_ends_before_the_next_tick(fault) -> None:
     simulate(scenario)
 
 
+@pytest.mark.parametrize(("cron", "wait_s", "delay_s"), [("0 * * * *", None, 4), ("0 * * * *", 0, 4), (None, None, 0)])
+def test_early_call_of_an_expression_waits_for_its_tick_without_the_lease(monkeypatch, cron, wait_s, delay_s) -> None:
+    async def scenario(cluster):
+        admin = await declared(cluster)
+        monkeypatch.setattr(job_call.time, "time", lambda: -4)  # This clock stands still.
+        began_s, caller = now_s(), Caller(cluster, cron=cron, wait_s=wait_s)
+        await asyncio.wait({caller.began}, timeout=3)
+        assert (await admin.get(NAME) is None) == bool(delay_s)
+        assert await caller.began
+        assert (round(now_s() - began_s), caller.call.period.start_s, caller.warnings) == (delay_s, 0, [])
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("cron", "after_s", "warns"), [("* * * * *", 60, 0), ("* * * * *", 120, 1), (None, 120, 0)])
+def test_start_after_a_tick_without_a_start_warns_if_the_ticks_are_known(cron, after_s, warns) -> None:
+    async def scenario(cluster):
+        await declared(cluster)
+        first = Caller(cluster, cron=cron, length_s=60)
+        await (await first.began).release()
+        await asyncio.sleep(after_s)
+        second = Caller(cluster, cron=cron, length_s=60)
+        assert await second.began
+        assert (first.warnings, len(second.warnings)) == ([], warns)
+
+    simulate(scenario)
+
+
 @pytest.mark.parametrize(("wait_s", "end_s"), [(None, 57), (HOUR_S, 30 + 57)])
 def test_outage_during_the_wait_ends_a_call_before_a_whole_length_unless_its_wait_was_chosen(wait_s, end_s) -> None:
     async def scenario(cluster):

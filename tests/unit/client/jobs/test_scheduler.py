@@ -157,7 +157,7 @@ def test_latest_missed_tick_is_made_up_and_the_gap_is_logged(play, warnings, sto
         await asyncio.sleep(10)
         assert world.ticks == [*before, FIRST_S + 120]
         (warning,) = warnings()
-        names(warning, NAME, "00:18:00" if before else "00:17:00", "00:19:00")
+        names(warning, NAME, "tick of 1970-01-01 00:18:00" if before else "00:17:00 UTC to 1970-01-01 00:18:00")
 
     play(scenario)
 
@@ -282,6 +282,20 @@ def test_job_that_outlasts_its_period_runs_the_latest_tick_next(play) -> None:
     play(scenario)
 
 
+def test_tick_behind_the_lease_of_a_timed_out_run_names_that_cause(play, warnings) -> None:
+    async def scenario(world):
+        end = asyncio.Event()
+        world.replica().add(ignoring_cancellation(end), timeout_s=55)
+        await sleep_until(FIRST_S + 10)
+        world.replica("y").add()
+        await sleep_until(FIRST_S + 80)
+        assert [start.replica for start in world.starts] == ["x", "y"]
+        names(warnings()[-1], "waits for x", "timeout")
+        end.set()
+
+    play(scenario)
+
+
 def test_timeout_cancels_the_job_and_is_its_result(play, warnings) -> None:
     async def scenario(world):
         for identity in "xy":
@@ -313,13 +327,14 @@ def test_j3_function_that_ignores_its_timeout_keeps_its_lease_until_the_expiry_a
     play(scenario)
 
 
-def test_stop_lets_a_job_finish_and_starts_no_other(play) -> None:
+def test_stop_names_a_running_job_lets_it_finish_and_starts_no_other(play, warnings) -> None:
     async def scenario(world):
         replica = world.replica().add(lambda run: asyncio.sleep(GRACE_S - 1)).add(name=f"{SET}/other", length_s=5)
         await sleep_until(FIRST_S + 1)
         starts = len(world.starts)
         await replica.stop()
         assert (len(world.starts), round(now_s())) == (starts, FIRST_S + GRACE_S - 1)
+        names(*warnings(), NAME, "20 s")
         assert await world.rank() == (FIRST_S, SUCCEEDED)
 
     play(scenario)
