@@ -8,6 +8,7 @@ import pytest
 
 from leaderlease import Client
 from leaderlease.paxos.messages import Accept, CopyPage, Peek, Prepare
+from leaderlease.paxos.register import LEASE
 from support.served import ServedCluster
 
 
@@ -27,7 +28,9 @@ async def read_twice_after_rival_writes[T](
     send, reply = cluster.send, cluster.reply
 
     def send_unless_lost(source: str, target: str, message: Any) -> None:
-        if type(message) is not Accept and not (source + target == "31" and type(message) in (Peek, Prepare)):
+        # A new set first asks all members whether its name is in use as a lease.
+        is_hidden = source + target == "31" and type(message) in (Peek, Prepare) and not message.key.startswith(LEASE)
+        if type(message) is not Accept and not is_hidden:
             send(source, target, message)
 
     def reply_late_from_3(source: str, target: str, message: Any) -> None:
@@ -38,6 +41,8 @@ async def read_twice_after_rival_writes[T](
     for write in writes:
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(write(), 0.02)
+    assert _values(cluster, "1") - _values(cluster, "3")
+    assert _values(cluster, "3") - _values(cluster, "1")
     for member in "123":
         cluster.crash(member)
     cluster.send = send
@@ -50,3 +55,8 @@ async def read_twice_after_rival_writes[T](
     cluster.crash("2")
     await asyncio.sleep(5)
     return before, await read()
+
+
+def _values(cluster: ServedCluster, member: str) -> set[bytes]:
+    registers = cluster[member].driver.acceptor.registers.values()
+    return {register.value.body for register in registers if register.value is not None}

@@ -25,6 +25,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import traceback
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
@@ -120,8 +121,10 @@ def run_tests(folder: Path, tests: list[str], options: tuple[str, ...]) -> NoRet
 
         if list(leaderlease.__path__) == [str(folder / "operator" / "leaderlease")]:
             code = int(pytest.main([*options, *tests]))
-        sys.stdout.flush()
+    except BaseException:  # Such as a warning at the last garbage collection of pytest.
+        traceback.print_exc()
     finally:
+        sys.stdout.flush()
         os._exit(code)
 
 

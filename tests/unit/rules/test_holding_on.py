@@ -288,6 +288,17 @@ def test_s6_election_succeeds_with_slow_disks(fsync_ms: int) -> None:
 # --- S8: a write specifies the version that it replaces ---
 
 
+def test_s8_ballot_of_a_declaration_replaces_only_the_generation_that_it_names() -> None:
+    cluster = Cluster()
+    declare(cluster, Spec(3_000))
+    declare(cluster, Spec(2_000), member=2)
+    ends: list[str] = []
+    cluster[1].sessions.declarations.declare(NAME, Spec(1_000), lambda term, code, text: ends.append(code), after=1)
+    cluster.run(1_000)
+    assert [node.sessions.declarations.declared[NAME] for node in cluster.nodes.values()] == [Spec(2_000)] * 3
+    assert ends == ["refused"]
+
+
 def test_s8_retried_lease_declaration_does_not_overwrite_newer_one() -> None:
     """Node 1 keeps trying to pause the lease while node 2 declares it active."""
     cluster = Cluster()

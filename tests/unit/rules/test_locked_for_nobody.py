@@ -116,7 +116,10 @@ def test_s20_holder_releases_again_only_its_own_nonce_and_only_after_a_move(
 
 
 @pytest.mark.parametrize("held_back", [Promise, Accept])
-def test_s5_cancel_that_crosses_its_grant_also_ends_the_next_ballot_of_that_grant(held_back: type) -> None:
+@pytest.mark.parametrize("is_released", [False, True])
+def test_s5_cancel_that_crosses_its_grant_also_ends_the_next_ballot_of_that_grant(
+    held_back: type, is_released: bool
+) -> None:
     """A member has refused a renewal, so the node is proposing the lease again when the cancel arrives."""
     cluster = Cluster()
     alice = holding(cluster, 1, LONG_MS)
@@ -125,7 +128,8 @@ def test_s5_cancel_that_crosses_its_grant_also_ends_the_next_ballot_of_that_gran
     reacquire(cluster, 1)
     cluster.run()
     alice.tell(wire.CancelRequest(grant.request, True))
-    alice.release(ALICE)
+    if is_released:
+        alice.release(ALICE)
     cluster.run()
     cluster.let_through()
     cluster.run()

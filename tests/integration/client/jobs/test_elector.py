@@ -266,10 +266,9 @@ def test_h23_close_waits_for_the_running_call(start, begin, admin, name, caplog)
 
 def test_h23_release_waits_for_the_time_that_check_has_allowed(start):
     leader = start()
-    began = time.monotonic()
-    leader.only(lambda: leader.lease.check(need=0.5))()
+    began, _ = leader.only(lambda: (time.monotonic(), leader.lease.check(need=1.5)))()
     leader.close()
-    assert time.monotonic() - began >= 0.49
+    assert time.monotonic() - began >= 1.49
     assert leader.lease.is_released
 
 

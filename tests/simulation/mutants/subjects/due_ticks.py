@@ -25,7 +25,7 @@ MUTANTS = (
            ("test_start_after_a_tick_without_a_start_warns_if_the_ticks_are_known",)),
     Mutant("a slow start runs after max_delay", "J5", "Turns.start",
            "is_started and plan.is_in_time(due.tick_s, self._wall_s())", "is_started",
-           ("test_j5_start_that_the_quorum_delays_beyond_max_delay_does_not_run",)),
+           ("test_j5_run_does_not_begin_if_max_delay_passes_while_its_start_is_recorded",)),
     Mutant("an old process takes over at once", "J5", "Turns.look", "since_s < tick_s", "False",
            ("test_older_process_takes_over_within_6_s_after_the_release",)),
     Mutant("a young process defers its takeover", "J5", "Turns.look", "since_s < tick_s", "True",

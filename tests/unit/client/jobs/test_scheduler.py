@@ -12,12 +12,12 @@ import leaderlease
 from leaderlease import LeaseLost
 from leaderlease.client.core.due_ticks import Plan
 from leaderlease.client.core.ticks import Length
-from leaderlease.client.jobs import scheduler
+from leaderlease.client.jobs import recorder, scheduler
 from leaderlease.client.jobs.agenda import CLOCK_S
 from leaderlease.client.jobs.execution import OBEY_S, Work
 from leaderlease.client.jobs.recorder import LOOK_S
 from leaderlease.client.jobs.turns import YOUNGER_FIRST_S
-from leaderlease.client.queries import read_record
+from leaderlease.client.queries import raise_record, read_record
 from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 from support.refusals import names
 from support.served import endpoint, simulate
@@ -188,6 +188,22 @@ def test_j5_start_that_the_quorum_delays_beyond_max_delay_does_not_run(play) -> 
         world.cluster.heal()
         await sleep_until(FIRST_S + 65)
         assert world.ticks == [FIRST_S + 60]
+
+    play(scenario)
+
+
+def test_j5_run_does_not_begin_if_max_delay_passes_while_its_start_is_recorded(play, monkeypatch) -> None:
+    async def scenario(world):
+        async def answer_late(client, name, *, step, **request):
+            record = await raise_record(client, name, step=step, **request)
+            await asyncio.sleep(2 if step == 1 else 0)
+            return record
+
+        monkeypatch.setattr(recorder, "raise_record", answer_late)
+        world.replica().add(max_delay_s=1)
+        await sleep_until(FIRST_S + 10)
+        assert (world.ticks, await world.rank()) == ([], (FIRST_S, 1))
+        assert await world.admin.try_acquire(NAME, "next")
 
     play(scenario)
 
