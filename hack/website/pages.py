@@ -28,7 +28,7 @@ DOWNLOADS: Final = (".ipynb", ".svg")
 SEARCH_WEIGHTS: Final = {
     **dict.fromkeys(("docs/faq.md", "docs/troubleshooting.md"), 2),
     **dict.fromkeys(("docs/chart.md", "docs/metrics.md", "docs/sdk-reference.md"), 0.5),
-    **dict.fromkeys(("docs/runbooks/", "docs/internals/"), 0.3),
+    **dict.fromkeys(("docs/runbooks/", "docs/internals/"), 0.25),
     "docs/": 1,
     HOME: 1,
     "": 0.1,
