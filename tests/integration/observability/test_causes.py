@@ -33,7 +33,7 @@ from leaderlease.sidecar.api import metrics as sidecar_metrics
 from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.view import View
 from leaderlease.wire.session import Spec, Transition
-from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED
 from support.controller import Listener, empty_cache
 from support.core import ALICE, BOB
 from support.dashboard import CHART_FILES, metrics_of
@@ -226,7 +226,9 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     # No lease is wanted between two runs. The manual has the user's own rule for a missed job.
     causes.JOB_SUCCEEDED: ((partial(job_at, SUCCEEDED), QUIET),),
     causes.JOB_NOT_STARTED: ((partial(job_at, SUCCEEDED), QUIET),),  # only another job of its set has run
+    causes.JOB_ADDED: ((partial(job_at, NO_STEP), QUIET),),
     causes.JOB_FAILED: ((partial(job_at, FAILED), JOB_FAILED),),
+    causes.JOBS_FAILING: ((partial(job_at, FAILED), JOB_FAILED), (partial(job_at, 1), QUIET)),
     causes.JOB_UNFINISHED: ((partial(job_at, 1), QUIET),),
     # To the metrics, it is a period like any other.
     causes.JOB_IN_FUTURE: (),

@@ -558,6 +558,14 @@ def test_argument_that_the_name_omits_is_refused_before_the_job_runs(name):
     assert sync() == "ran"
 
 
+def test_task_of_celery_needs_no_field_only_in_its_own_function(name):
+    def report(self): ...
+
+    other = Celery(set_as_current=False).task(report, bind=True, lazy=False, shared=False)
+    with raises(ConfigError, "{task}"):
+        once_per("1h", name)(lambda task: never())(other)
+
+
 def test_bound_task_of_celery_needs_no_ignore(name):
     @Celery(set_as_current=False).task(bind=True, autoretry_for=[OSError])
     @once_per("1h", name)

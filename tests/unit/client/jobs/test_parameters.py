@@ -3,7 +3,6 @@
 from functools import partial, wraps
 
 import pytest
-from celery import Celery
 
 from leaderlease import ConfigError
 from leaderlease.client.jobs.fields import Template
@@ -82,17 +81,6 @@ def test_all_further_keywords_can_be_ignored_at_once():
 )
 def test_context_of_arq_needs_no_field(function):
     decorated(function).check_call((ARQ,), {})
-
-
-def test_task_of_celery_needs_no_field_only_in_its_own_function():
-    def report(self): ...
-
-    def enqueue(task): ...
-
-    task = Celery(set_as_current=False).task(report, bind=True, lazy=False, shared=False)
-    decorated(report).check_call((task,), {})
-    with raises(ConfigError, "{task}"):
-        decorated(enqueue).check_call((task,), {})
 
 
 def test_ignored_name_that_is_no_parameter_is_refused():
