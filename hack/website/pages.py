@@ -27,7 +27,7 @@ DOWNLOADS: Final = (".ipynb", ".svg")
 """The text files that are copied, like binary files. A browser would download most others, so they get a page."""
 SEARCH_WEIGHTS: Final = {
     **dict.fromkeys(("docs/faq.md", "docs/troubleshooting.md"), 2),
-    **dict.fromkeys(("docs/chart.md", "docs/metrics.md", "docs/sdk-reference.md"), 0.5),
+    **dict.fromkeys(("docs/chart.md", "docs/metrics.md", "docs/sdk-reference.md", "docs/sidecar-reference.md"), 0.5),
     **dict.fromkeys(("docs/runbooks/", "docs/internals/"), 0.25),
     "docs/": 1,
     HOME: 1,
