@@ -75,8 +75,7 @@ class SchedulerThread:
 
     def remove(self, written: str) -> None:
         """Start a job no more."""
-        if (name := self._names.pop(written, None)) is not None:
-            del _works[self._scope, name]
+        if (name := self._free_name(written)) is not None:
             call_on_loop(self._loop, partial(self._scheduler.remove, name))
 
     def on_signal(self) -> None:
@@ -100,11 +99,17 @@ class SchedulerThread:
             return
         self.wait()
         for written in self._names.copy():
-            self.remove(written)
+            self._free_name(written)
         for thread, _ in self._threads:
             thread.stop()
         atexit.unregister(self.stop)
         self.has_ended = True
+
+    def _free_name(self, written: str) -> str | None:
+        """Let another job take a name. Return the stored name, if a job here has had it."""
+        if (name := self._names.pop(written, None)) is not None:
+            del _works[self._scope, name]
+        return name
 
     def _is_in_app_loop(self) -> bool:
         with suppress(RuntimeError):
