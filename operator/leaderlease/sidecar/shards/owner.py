@@ -55,6 +55,9 @@ class ShardOwner:
         shards: Every shard that this process has ever owned, in the order of their latest grants.
     """
 
+    is_resuming = False
+    """Shards have no record, so a restarted sidecar continues no term."""
+
     def __init__(
         self, name: str, *, client: Client, config: SidecarConfig, clock: Clock, new_shard: Callable[[View], Shard]
     ) -> None:
@@ -73,9 +76,15 @@ class ShardOwner:
         self._rest_until_ms = 0.0
         self._doubted_at_ms = -math.inf
         self._has_application_asked = False
+        self._has_callers = False
         self._reads = 0
         self._read_at = clock()
         self._slow_drains = SlowDrains(name, "the application releases the shard, or its last deadline has passed")
+
+    @property
+    def count(self) -> int:
+        """The number of shards, or 0 while it is not known."""
+        return self.balancer.count
 
     @property
     def views(self) -> list[View]:
@@ -114,8 +123,14 @@ class ShardOwner:
             self.balancer.wake()
         self._doubted_at_ms = -math.inf
 
+    def note_caller(self) -> None:
+        """Note that the application uses a library. From now on, the sidecar sees for itself when that has gone."""
+        self.note_request()
+        self._has_callers = True
+
     def _doubt_application(self) -> None:
-        self._doubted_at_ms = self._clock().boot_ms
+        if not self._has_callers:
+            self._doubted_at_ms = self._clock().boot_ms
 
     @property
     def _is_doubted(self) -> bool:
@@ -141,19 +156,25 @@ class ShardOwner:
             for number, shard in sorted(self.shards.items())
             if (remaining_ms := int(shard.view.remaining_ms())) > 0
         ]
-        owners = self._owners()
-        is_restarted = not self.shards and any(one["name"] == self._config.identity for one in owners)
-        waiting = EARLIER_PROCESS if is_restarted else WAITING
-        cause, reason = self._obstacle() or self._failure() or Trouble(reason="" if mine else waiting)
+        cause, reason = (self._obstacle() or self._failure() or Trouble()) if mine else self.why_idle()
         return {
             "lease": self.name,
             "identity": self._config.identity,
             "count": self.balancer.count,
             "mine": mine,
-            "owners": owners,
+            "owners": self._owners(),
             "reason": shortened_reason(reason),
             "cause": cause,
         }
+
+    def terms(self) -> list[tuple[int, int, float]]:
+        """Return the terms for a library."""
+        return [term for number, shard in sorted(self.shards.items()) for term in shard.reported_terms(number)]
+
+    def why_idle(self) -> Trouble:
+        """Return why the application has no shard."""
+        is_restarted = not self.shards and any(one["name"] == self._config.identity for one in self._owners())
+        return self._obstacle() or self._failure() or Trouble(reason=EARLIER_PROCESS if is_restarted else WAITING)
 
     def _owners(self) -> list[dict[str, Any]]:
         listed = self.balancer.view.latest

@@ -74,12 +74,6 @@ class ShardSets:
         for owner in self.owners.values():
             yield from owner.shards.values()
 
-    def handle(self, event: events.Event) -> None:
-        """Apply an event about the application to every set."""
-        for owner in self.owners.values():
-            owner.handle(event)
-        self.refresh()
-
     def start(self, tasks: Tasks) -> None:
         """Begin to compete for shards."""
         tasks.start(self._run())
