@@ -185,7 +185,7 @@ paths:
   /v1/locks:
     post:
       operationId: acquireLock
-      summary: Lock a key of a lease that `--locks` names
+      summary: Lock a key of a lease that `--locks` names, or take a slot of a semaphore
       description: >-
         Every request is its own candidate. A caller that disconnects before the answer is cancelled. After the answer,
         the connection does not matter.
@@ -203,19 +203,29 @@ paths:
                   type: [string, number, "null"]
                   default: 0
                   description: How long to wait for the key, as `5s` or in seconds. At most 60 s.
+                limit:
+                  type: [integer, "null"]
+                  minimum: 1
+                  maximum: 256
+                  description: >-
+                    Take one of this many slots, instead of the key itself. `name` is then a set, such as `slots`, or
+                    a key of at most 506 bytes. While a slot is free, the request waits up to 2 s for the callers
+                    ahead of it, even if `wait` is shorter.
       responses:
         "200":
-          description: The caller holds the lock. After a long wait, refresh it before you begin.
+          description: The caller holds the lock.
           content:
             application/json:
               schema:
                 type: object
-                required: [id, term, remaining_ms]
+                required: [id, term, waited_ms, remaining_ms]
                 properties:
                   id: {type: string, description: The secret for refreshing and releasing this lock.}
                   term: {$ref: "#/components/schemas/Term", description: The fencing token of this key.}
+                  slot: {type: integer, minimum: 0, maximum: 255, description: "The number of the slot, with `limit`."}
+                  waited_ms: {$ref: "#/components/schemas/Waited"}
                   remaining_ms: {$ref: "#/components/schemas/LockTime"}
-        "400": {$ref: "#/components/responses/Error", description: "The body, the key or `wait` is invalid."}
+        "400": {$ref: "#/components/responses/Error", description: "The body, the key, `wait` or `limit` is invalid."}
         "403":
           $ref: "#/components/responses/Forbidden"
           description: >-
@@ -223,14 +233,14 @@ paths:
             browser sent the request from another site. The nodes also refuse if they have too many keys.
         "404": {$ref: "#/components/responses/Error", description: "`--locks` does not name that lease."}
         "423":
-          description: Another caller held the key until the end of `wait`.
+          description: Another caller held the key, or no slot was left, until the end of `wait`.
           content:
             application/json:
               schema:
                 type: object
                 required: [holder, error, status]
                 properties:
-                  holder: {type: string, description: The holder's identity. Empty if it has just released the key.}
+                  holder: {type: string, description: The holder's identity. Empty for a slot or a key just released.}
                   error: {type: string}
                   status: {type: integer, const: 423}
         "429":
@@ -332,12 +342,13 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [id, tick, attempt, term, remaining_ms]
+                required: [id, tick, attempt, term, waited_ms, remaining_ms]
                 properties:
                   id: {type: string, description: The secret for refreshing and releasing the lock of this run.}
                   tick: {$ref: "#/components/schemas/Tick"}
                   attempt: {type: integer, minimum: 1, maximum: 3, description: It is above 1 in a takeover.}
                   term: {$ref: "#/components/schemas/Term", description: The fencing token of this job.}
+                  waited_ms: {$ref: "#/components/schemas/Waited"}
                   remaining_ms: {$ref: "#/components/schemas/LockTime"}
         "202":
           description: The caller has nothing to run now.
@@ -626,8 +637,13 @@ components:
       format: int64
       minimum: 1
       description: >-
-        Time until the work must have stopped. Count it from before you sent the request. The sidecar then releases the
-        lock, unless you have refreshed it.
+        Time until the work must have stopped. Count it from before you sent the request, and add `waited_ms` if the
+        answer has it. The sidecar then releases the lock, unless you have refreshed it.
+    Waited:
+      type: integer
+      format: int64
+      minimum: 0
+      description: How long the request had been at the sidecar when `remaining_ms` began, rounded down.
     Lease:
       type: object
       required:

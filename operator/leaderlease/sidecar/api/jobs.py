@@ -25,7 +25,7 @@ from leaderlease.client.queries import raise_record
 from leaderlease.client.sdk import Client
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.sidecar.api.job_requests import parse_finish, parse_next
-from leaderlease.sidecar.api.locks import FILES_MAX, LocksApi
+from leaderlease.sidecar.api.locks import FILES_MAX, LocksApi, waited_ms
 from leaderlease.sidecar.config import IDLE, QUORUM_TIMEOUT_S, SidecarConfig
 from leaderlease.sidecar.locks.table import Ended
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, JobRecord
@@ -117,6 +117,7 @@ class JobsApi:
 
     async def next(self, body: bytes) -> Response:
         """Answer 200 if the caller must run the job now, or 202. Cancelling this releases the lease."""
+        arrived_s = loop_s()
         name, plan, age_s = parse_next(body, self._locks.full_name)
         self._refuse_if_idle()
         added_s = loop_s() - age_s  # The wait for a place must not make the job younger than its tick.
@@ -128,7 +129,7 @@ class JobsApi:
                 await self._check_start()
                 timeout.reschedule(None)  # A start has its own limit, and a cancellation would use it up.
                 turn = await self._start(turns, turn)
-        return self._sleep(turn) if isinstance(turn, Wait) else self._grant(turn)
+        return self._sleep(turn) if isinstance(turn, Wait) else self._grant(turn, arrived_s)
 
     async def finish(self, body: bytes) -> Response:
         """Record the result of a run. Its lock stays, because the work can outlast a failure, as after a timeout."""
@@ -173,16 +174,16 @@ class JobsApi:
         sleep_ms = max(0, math.ceil((wait.until_s - self._wall_s()) * 1_000)) + SLEEP_MARGIN_MS
         return json_response(202, {"sleep_ms": min(sleep_ms, SLEEP_MAX_MS)})
 
-    def _grant(self, started: Started) -> Response:
+    def _grant(self, started: Started, arrived_s: float) -> Response:
         recorder, lease = started
+        waited = waited_ms(arrived_s)
         outcome = self._locks.table.add(lease, is_run=True)
         if isinstance(outcome, Ended):
             raise HttpError(503, outcome.reason)
         lock_id, remaining_ms = outcome
         tick_s, attempt = recorder.record.rank
-        return json_response(
-            200, {"id": lock_id, "tick": tick_s, "attempt": attempt, "term": lease.term, "remaining_ms": remaining_ms}
-        )
+        times = {"waited_ms": waited, "remaining_ms": remaining_ms}
+        return json_response(200, {"id": lock_id, "tick": tick_s, "attempt": attempt, "term": lease.term, **times})
 
     async def _raise(self, name: str, *, start_s: int, step: int) -> JobRecord:
         return await raise_record(self._client, name, start_s=start_s, step=step, timeout_s=QUORUM_TIMEOUT_S)
