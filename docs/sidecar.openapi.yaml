@@ -209,7 +209,7 @@ paths:
                   maximum: 256
                   description: >-
                     Take one of this many slots, instead of the key itself. `name` is then a set, such as `slots`, or
-                    a key of at most 506 bytes. While a slot is free, the request waits up to 2 s for the callers
+                    a key of at most 506 bytes. While a slot is free, the request waits up to 1 s for the callers
                     ahead of it, even if `wait` is shorter.
       responses:
         "200":

@@ -1,16 +1,17 @@
 """Takes one of a limited number of slots, for ``Client.slot`` and for the sidecar.
 
-The slots are the keys ``NAME/0`` to ``NAME/{limit - 1}``. Their leases alone enforce the limit. Only the holder of the
-key ``NAME/queue`` takes a slot, so callers take turns, and one that loses this key can continue. These names may never
-change: programs that take the keys themselves share the limit.
+The slots are the keys ``NAME/0`` to ``NAME/{limit - 1}``. Their leases alone enforce the limit. Callers take turns at
+the key ``NAME/queue``, which decides only their order, so one that loses it can continue. These names may never change:
+programs that take the keys themselves share the limit.
 
-If no slot is free, that holder waits in the queues of all slots, and keeps the first grant. Rejected: a watch, because
-a session has few of them, and its prefix can match the whole set. Also rejected: polling, which is late or costly.
+If no slot is free, the holder of that key waits for all slots at once, and keeps the first grant. Rejected: a watch,
+because a session has few of them, and its prefix can match the whole set. Also rejected: polling, which is late.
 """
 
 import asyncio
 import logging
 import math
+import random
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
@@ -28,10 +29,12 @@ from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed, LeaseRe
 SLOTS_MAX: Final = 256
 """The largest limit. The first caller that waits has a request for each slot."""
 QUEUE: Final = "queue"
-PASSING_MAX_S: Final = 2.0
-"""While a slot is free, even a caller with a shorter timeout waits this long for those ahead of it."""
-PASSING_LOOK_S: Final = 0.05
+PASSING_MAX_S: Final = 1.0
+"""While a slot is free, a caller with a shorter timeout waits this long for its turn, and then goes without it."""
+PASSING_LOOK_S: Final = 0.1
 """How often that caller checks that a slot is still free."""
+SHORT_WAIT_MAX_S: Final = PASSING_MAX_S + 2.0
+"""How long a call with a shorter timeout than this may take, if the nodes are slow to answer."""
 
 logger = logging.getLogger("leaderlease.lease")
 
@@ -69,7 +72,7 @@ class Semaphore:
         self._requester = campaigner.requester
         self._loop = asyncio.get_running_loop()
         self._asked: dict[_Answer, Campaign] = {}
-        self._is_full = False
+        self._is_full = self._is_out_of_turn = False
 
     async def try_take(self, answer_s: float) -> Lease | None:
         """Return a free slot, or None if the callers ahead leave none.
@@ -82,8 +85,9 @@ class Semaphore:
         with self._attempt():
             try:
                 async with asyncio.timeout(answer_s):
-                    has_turn = await self._ask(self.queue, is_waiting=False) or await self._wait_for_turn(0)
-                    return self._keep(await self._try_slots() if has_turn else None)
+                    if await self._ask(self.queue, is_waiting=False) or await self._wait_for_turn(0):
+                        return self._keep(await self._try_slots())
+                    return self._keep(None)
             except TimeoutError:
                 raise OutcomeUnknown(self._trouble() or f"the quorum did not respond within {answer_s:g} s") from None
 
@@ -93,7 +97,7 @@ class Semaphore:
         timer = self._loop.call_later(waiting.FIRST_LOOK_S, self._log_wait, wait_s)
         with self._attempt():
             try:
-                async with asyncio.timeout(max(wait_s, PASSING_MAX_S)):
+                async with asyncio.timeout(max(wait_s, SHORT_WAIT_MAX_S)):
                     if not await self._wait_for_turn(wait_s):
                         return self._keep(None)
                     try:
@@ -107,11 +111,14 @@ class Semaphore:
                 timer.cancel()
 
     async def _wait_for_turn(self, wait_s: float) -> bool:
-        """Return whether the queue was granted. A caller that only passes through it is no reason to give up."""
+        """Return whether the caller may take a slot. Others that only pass through the queue are no reason to fail."""
         last_at = self._loop.time() + PASSING_MAX_S
         turn = self._ask(self.queue, is_waiting=True)
         await asyncio.wait({turn}, timeout=wait_s)
-        while not turn.done() and self._loop.time() < last_at and await self._has_room():
+        while wait_s < PASSING_MAX_S and not turn.done() and await self._has_room():
+            if self._loop.time() >= last_at:
+                self._is_out_of_turn = True  # Those ahead leave a slot unused: they are many, or the first has died.
+                return True
             await asyncio.wait({turn}, timeout=PASSING_LOOK_S)
         return turn.done() and bool(turn.result())
 
@@ -124,11 +131,14 @@ class Semaphore:
         return not self._is_full
 
     async def _try_slots(self) -> Lease | None:
-        """Take the lowest free slot. The others are read at once, because a try of each would win all free ones."""
+        """Try the first slot, and then the others that a read finds vacant. To try all at once would win too many."""
         self._is_full = False
         if slot := await self._ask(self.slots[0], is_waiting=False):
             return slot
-        for name in await self._vacant(self.slots[1:]):
+        vacant = await self._vacant(self.slots[1:])
+        if self._is_out_of_turn:
+            random.shuffle(vacant)  # Otherwise all such callers compete for each slot.
+        for name in vacant:
             if slot := await self._ask(name, is_waiting=False):
                 return slot
         self._is_full = True

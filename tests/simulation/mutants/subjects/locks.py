@@ -45,4 +45,13 @@ MUTANTS = (
     Mutant("a sidecar releases its locks when it exits", "P7 P9 H23", "LockTable.close",
            "lock.timer.cancel()", "self._start_release(lock.lease)",
            ("test_p9_exit_releases_no_lock",)),
+    Mutant("a caller's deadline is after the promise", "P9", "waited_ms",
+           "math.floor(", "math.ceil(",
+           ("test_deadline_after_a_long_wait_is_usable_and_not_after_the_promise",)),
+    Mutant("a semaphore has one slot too many", "", "Semaphore.__init__",
+           "range(count)", "range(count + 1)",
+           ("test_simultaneous_requests_get_all_slots_and_no_more",)),
+    Mutant("a closed client leaves the queue of a semaphore to expire", "", "Client._disconnect",
+           "self._campaigner.drop_provisional(campaign)", "pass",
+           ("test_closing_the_client_of_a_waiter_releases_the_queue",)),
 )  # fmt: skip

@@ -107,6 +107,19 @@ def test_caller_of_a_new_job_sleeps_once_and_then_gets_the_tick() -> None:
     play(scenario)
 
 
+def test_deadline_of_a_slow_start_is_usable_and_not_after_the_promise() -> None:
+    async def scenario(pod: Pod) -> None:
+        pod.cluster.delay(50)
+        asked_ms = clock().boot_ms
+        run = await pod.next()
+        left_ms = asked_ms + run["waited_ms"] + run["remaining_ms"] - clock().boot_ms
+        assert PROMISE_S * 1000 - 2 < left_ms <= PROMISE_S * 1000
+        await asyncio.sleep(left_ms / 1000 - 0.0001)
+        assert pod.locks.refresh(run["id"]).status == 200
+
+    play(scenario)
+
+
 def test_sleep_until_a_distant_tick_fits_a_timer_of_32_bits() -> None:
     async def scenario(pod: Pod) -> None:
         answer = await pod.next(schedule="5 0 1 1 *", timezone="UTC")
