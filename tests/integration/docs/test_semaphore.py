@@ -1,9 +1,10 @@
 """Runs the semaphore of docs/locks.md against a real node: the page's program, and its requests to real sidecars."""
 
-import json
 import re
+import signal
+import subprocess
+import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -21,11 +22,13 @@ from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
 
 PAGE = (DOCS / "locks.md").read_text()
-PROGRAM = block("locks.md", "python", "take_slot")
+PROGRAM = block("locks.md", "python", "client.slot")
+RECIPE = (DOCS.parent / "tests/compat/frozen/0.14.0/programs/semaphore.py").read_text()
+"""A program that takes the queue and polls the slots itself."""
 (DECLARE,) = re.findall(r"`(leaderlease declare shop/slots[^`]*)`", PAGE)
 (SIDECAR_OPTION,) = re.findall(r"`(--locks shop/slots)`", PAGE)
 (RUN_OPTION,) = re.findall(r"`(--lease shop/slots/[^`]*)`", PAGE)
-QUEUE_BODY, SLOT_BODY = re.findall(r'`(\{"name": "slots/[^`]*)`', PAGE)
+(BODY,) = re.findall(r'`(\{"name": "slots"[^`]*)`', PAGE)
 LIMIT = 3
 SLOTS = [f"shop/slots/{number}" for number in range(LIMIT)]
 QUEUE = "shop/slots/queue"
@@ -64,9 +67,9 @@ class Callers:
         self._start(name, call)
 
     def over_http(self, name: str) -> None:
-        """Start a sidecar, and a caller that follows the page's three steps."""
+        """Start a sidecar, and a caller that sends the page's request."""
         sidecar = self.sidecar(name)
-        self._start(name, lambda work: follow_steps(sidecar, work))
+        self._start(name, lambda work: work_in_slot(sidecar, work))
 
     def sidecar(self, name: str) -> Sidecar:
         return self.sidecars.start(name, "shop/slots", *SIDECAR_OPTION.split())
@@ -117,30 +120,13 @@ class Callers:
         until(f"{name} waits", is_waiting)
 
 
-def follow_steps(sidecar: Sidecar, work: Work) -> None:
-    while (turn := sidecar.ask("POST", "/v1/locks", QUEUE_BODY)).status == 423:
-        pass
-    assert turn.status == 200, turn.body
+def work_in_slot(sidecar: Sidecar, work: Work) -> None:
+    slot = sidecar.ask("POST", "/v1/locks", BODY)
+    assert slot.status == 200, slot.body
     try:
-        name, lock_id = take_slot(sidecar, turn.json["id"])
+        work(SLOTS[slot.json["slot"]])
     finally:
-        sidecar.ask("POST", f"/v1/locks/{turn.json['id']}/release")
-    try:
-        assert sidecar.ask("POST", f"/v1/locks/{lock_id}/refresh").status == 200
-        work(f"shop/{name}")
-    finally:
-        sidecar.ask("POST", f"/v1/locks/{lock_id}/release")
-
-
-def take_slot(sidecar: Sidecar, turn_id: str) -> tuple[str, str]:
-    while True:
-        for number in range(LIMIT):
-            body = SLOT_BODY.replace("0", str(number))
-            if (slot := sidecar.ask("POST", "/v1/locks", body)).status != 423:
-                assert slot.status == 200, slot.body
-                return json.loads(body)["name"], slot.json["id"]
-        sidecar.ask("POST", f"/v1/locks/{turn_id}/refresh")
-        time.sleep(0.2)
+        sidecar.ask("POST", f"/v1/locks/{slot.json['id']}/release")
 
 
 @pytest.fixture
@@ -178,31 +164,33 @@ def test_three_callers_work_at_once_and_the_others_follow_in_order(
     assert (callers.began, callers.most, callers.held()) == (list("abcdef"), LIMIT, [])
 
 
-@pytest.mark.slow
-def test_caller_that_loses_the_queue_still_works_and_releases_its_slot(callers: Callers) -> None:
-    """With ``lead`` for the queue, ``LeaseLost`` would end the caller."""
-    taken = [callers.client.acquire(slot, "other") for slot in SLOTS]
-    callers.in_python("a")
-    turn = until("a has its turn", lambda: callers.variables.get("a", {}).get("turn"))
-    callers.variables["a"]["client"].let_expire(turn)
-    assert turn.lost.wait(PATIENCE_S)
-    taken[1].release()
-    until("a works", lambda: callers.working == {"a": SLOTS[1]})
-    callers.finish("a")
-    assert not callers.holder(SLOTS[1])
+def test_program_that_takes_the_keys_itself_shares_the_limit(callers: Callers) -> None:
+    for name, program in zip("abcde", (RECIPE, PROGRAM, RECIPE, PROGRAM, RECIPE), strict=True):
+        callers.in_python(name, program)
+        (callers.until_working if name in "abc" else callers.until_waiting)(name)
+    for ending, following in ("ad", "be"):
+        callers.finish(ending)
+        callers.until_working(following)
+    for name in "cde":
+        callers.finish(name)
+    assert (callers.began, callers.most, callers.held()) == (list("abcde"), LIMIT, [])
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("line", ["time.sleep(0.2)", "turn.release()", "slot.check(need=0.2)"])
-def test_exception_at_any_step_releases_the_queue_and_the_slot(callers: Callers, line: str) -> None:
-    taken = SLOTS if "sleep" in line else []
-    for slot in taken:
+def test_keyboard_interrupt_of_a_waiter_releases_the_queue_before_its_client_closes(
+    callers: Callers, tmp_path: Path
+) -> None:
+    for slot in SLOTS:
         callers.client.acquire(slot, "other")
-    assert line in PROGRAM
-    callers.in_python("a", PROGRAM.replace(line, "1 / 0"))
-    with pytest.raises(ZeroDivisionError):
-        callers.finish("a")
-    assert callers.held() == taken
+    program = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n" + PROGRAM
+    with subprocess.Popen([sys.executable, "-c", program], cwd=tmp_path, stderr=subprocess.PIPE) as waiter:
+        try:
+            callers.until_waiting("alice")
+            waiter.send_signal(signal.SIGINT)
+            assert b"KeyboardInterrupt" in waiter.communicate(timeout=PATIENCE_S)[1]
+        finally:
+            waiter.kill()
+    assert callers.held() == SLOTS
 
 
 @pytest.mark.slow
@@ -211,14 +199,14 @@ def test_undeclared_set_is_refused_instead_of_waited_for(callers: Callers) -> No
     callers.in_python("a")
     with pytest.raises(LeaseRefused, match="shop/slots"):
         callers.finish("a")
-    assert callers.sidecar("b").ask("POST", "/v1/locks", QUEUE_BODY).status == 403
+    assert callers.sidecar("b").ask("POST", "/v1/locks", BODY).status == 403
 
 
 @pytest.mark.slow
-def test_sidecar_frees_the_queue_and_the_slot_of_a_caller_that_has_died(callers: Callers) -> None:
+def test_sidecar_frees_the_slot_of_a_caller_that_has_died(callers: Callers) -> None:
     type_in(f"{DECLARE} --duration {SHORT_LEASE}")
     sidecar = callers.sidecar("dead")
-    assert [sidecar.ask("POST", "/v1/locks", body).status for body in (QUEUE_BODY, SLOT_BODY)] == [200, 200]
+    assert sidecar.ask("POST", "/v1/locks", BODY).status == 200
     type_in(f"{DECLARE} --duration {LONG_LEASE}")
     for name in "abc":
         callers.over_http(name)
@@ -230,7 +218,7 @@ def test_sidecar_frees_the_queue_and_the_slot_of_a_caller_that_has_died(callers:
 @pytest.mark.slow
 def test_largest_limit_applies_if_callers_disagree(callers: Callers) -> None:
     for name, limit in (("a", 1), ("b", 4), ("c", 4), ("d", 4)):
-        callers.in_python(name, PROGRAM.replace("limit=3", f"limit={limit}"))
+        callers.in_python(name, PROGRAM.replace(", 3,", f", {limit},"))
         callers.until_working(name)
     assert callers.most == 4
     for name in "abcd":
