@@ -12,7 +12,7 @@ from leaderlease.client import arguments
 from leaderlease.client.core.due_ticks import Plan
 from leaderlease.client.jobs.turns import parse_plan
 from leaderlease.errors import ConfigError
-from leaderlease.sidecar.api.locks import decode_body
+from leaderlease.sidecar.api.bodies import decode_body
 from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 
 AGE_MAX_MS: Final = 10**12
