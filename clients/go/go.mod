@@ -1,0 +1,3 @@
+module leaderlease.dev/leaderlease
+
+go 1.27.0
