@@ -54,7 +54,7 @@ export function isFinal(error) {
  */
 export async function ask(path, { body, timeoutMs = ANSWER_TIMEOUT_MS, signal, method = "POST", agent = direct } = {}) {
   const address = process.env.LEADERLEASE_URL || "http://127.0.0.1:4040";
-  const url = URL.parse(address.replace(/\/$/, "") + path);
+  const url = URL.parse(address);
   if (url?.protocol !== "http:") {
     const allowed = "a URL such as http://127.0.0.1:4040";
     throw new SidecarError(`LEADERLEASE_URL: invalid value ${JSON.stringify(address)}: must be ${allowed}`, 0);
@@ -62,7 +62,7 @@ export async function ask(path, { body, timeoutMs = ANSWER_TIMEOUT_MS, signal, m
   signal?.throwIfAborted();
   const content = JSON.stringify(body);
   const askedAt = performance.now(); // before the request, so a slow answer cannot move a deadline
-  const sent = request(url, { method, agent, signal });
+  const sent = request(url, { path, method, agent, signal });
   /** @type {PromiseWithResolvers<{ status: number, answer: any }>} */
   const { promise, resolve, reject } = Promise.withResolvers();
   const timer = setTimeout(() => reject(new Error(`timed out after ${Math.round(timeoutMs)} ms`)), timeoutMs);
