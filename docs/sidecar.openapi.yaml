@@ -107,6 +107,7 @@ paths:
         - $ref: "#/components/parameters/Successor"
         - {name: shard, in: query, description: Only for a set of shards., schema: {$ref: "#/components/schemas/Shard"}}
         - $ref: "#/components/parameters/Term"
+        - {name: caller, in: query, description: The `caller` of `/v1/terms` whose work has ended., schema: {type: string}}
       requestBody:
         content:
           application/json:
@@ -121,7 +122,9 @@ paths:
         "200": {$ref: "#/components/responses/Release", description: A majority has released the lease.}
         "202":
           $ref: "#/components/responses/Release"
-          description: This process no longer leads, but the release is unconfirmed. The lease may have to expire.
+          description: >-
+            This process no longer leads, but the release is unconfirmed, so the lease may have to expire. Or the release
+            waits for another `caller`.
         "400": {$ref: "#/components/responses/Error", description: "The term or the shard is missing, invalid, or has two values. Nothing has changed."}
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/UnknownLease"}
@@ -181,6 +184,65 @@ paths:
         "409": {$ref: "#/components/responses/NoHolder"}
         "503": {$ref: "#/components/responses/NoHandover"}
         default: {$ref: "#/components/responses/Error"}
+
+  /v1/terms:
+    post:
+      operationId: followTerms
+      summary: Wait for the terms of a lease or of a set of shards, as a library does
+      description: >-
+        Send one request after the other. The sidecar holds each until the terms differ from its previous answer to this
+        caller, or need new deadlines. Begin work only when a term is first listed. Cancel it when the term is missing,
+        has no remaining time, or reaches its deadline. Release each term in which no work runs, with `caller` and
+        `shard`. Once a caller has asked, the application counts as unhealthy for this lease or set while none does.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [caller]
+              additionalProperties: false
+              properties:
+                caller: {type: string, minLength: 1, maxLength: 64, description: A random name for this call.}
+                lease: {type: string, description: A single lease. The default is the first.}
+                shards: {type: string, description: A set of shards instead.}
+                wait_ms:
+                  type: integer
+                  minimum: 0
+                  maximum: 10000
+                  description: That of the previous answer, or 0 at first and after a failure.
+      responses:
+        "200":
+          description: The terms. A deadline is the time before the request, plus `waited_ms` and `remaining_ms`.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [lease, count, terms, reason, cause, waited_ms, wait_ms]
+                properties:
+                  lease: {$ref: "#/components/schemas/LeaseName"}
+                  count: {type: integer, minimum: 0, description: "The number of shards, or 0 for a single lease."}
+                  terms:
+                    type: array
+                    items:
+                      type: object
+                      required: [shard, term, remaining_ms]
+                      properties:
+                        shard: {$ref: "#/components/schemas/Shard", description: It is 0 for a single lease.}
+                        term: {$ref: "#/components/schemas/Term"}
+                        remaining_ms: {type: integer, format: int64, minimum: 0, description: A permanent lock has 60 s.}
+                  reason: {type: string, description: Why there is no term.}
+                  cause: {type: string, description: "The code for `reason`, if it has one."}
+                  waited_ms: {$ref: "#/components/schemas/Waited"}
+                  wait_ms: {type: integer, minimum: 0, maximum: 10000, description: How long the next request may be held.}
+        "400": {$ref: "#/components/responses/Error", description: The body is invalid.}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        default:
+          $ref: "#/components/responses/Error"
+          description: >-
+            Try again. 429 means more than 128 callers for one lease or set, or 256 for all. 503 means that the sidecar is
+            shutting down, or has restarted and is continuing its term.
 
   /v1/locks:
     post:

@@ -28,6 +28,7 @@ METHODS = {path: method for path, (method,) in API["paths"].items()}
 LEASE = "/v1/leases/{name}"
 VERIFY, RELEASE, STEP_DOWN, TRANSFER = (f"{LEASE}/{word}" for word in ("verify", "release", "step-down", "transfer"))
 SHARDS = "/v1/shards/{name}"
+TERMS = "/v1/terms"
 SUCCESSOR = '{"successor": "standby"}'
 
 
@@ -156,6 +157,14 @@ def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: 
         expect(409, idle.port, path, "?term=1", name="vacant", body=SUCCESSOR)
     expect(400, leader.port, STEP_DOWN, body="{")
     expect(400, leader.port, TRANSFER)
+    for status, port, fields in (
+        (200, lock.port, {}),
+        (200, idle.port, {"lease": "vacant"}),
+        (400, leader.port, {"wait_ms": -1}),
+        (403, leader.pod_port, {}),
+        (404, leader.port, {"shards": "billing"}),
+    ):
+        expect(status, port, TERMS, body=json.dumps({"caller": "a", **fields}))
     expect(400, leader.port, "/v1/events", Last_Event_ID="x")
 
     with closing(HTTPConnection("127.0.0.1", leader.port, timeout=PATIENCE_S)) as connection:

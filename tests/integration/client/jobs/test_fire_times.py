@@ -1,5 +1,7 @@
 """The ticks of a cron expression, compared with the times at which APScheduler, Celery and robfig/cron call."""
 
+import os
+import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
@@ -15,10 +17,11 @@ from celery import Celery
 from celery.schedules import crontab
 from cronsim import CronSim
 
-from integration.docs.test_clients import build
+from integration.clients.languages import GO_VARIABLES
 from leaderlease.client.core.ticks import Schedule
 from leaderlease.client.jobs.schedules import parse_own_schedule, parse_schedule
 from leaderlease.errors import ConfigError
+from support.prerequisites import require
 
 HOUR_S, DAY_S = 3_600, 86_400
 BERLIN, LORD_HOWE = "Europe/Berlin", "Australia/Lord_Howe"
@@ -92,10 +95,12 @@ def printed_calls(command: list[str], expression: str, zone: ZoneInfo, span: ran
 @pytest.fixture(scope="module")
 def robfig(tmp_path_factory: pytest.TempPathFactory) -> Calls:
     """Return the calls of the library that Kubernetes uses for CronJobs."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(Path(__file__).with_name("robfig"))
-        patch.setenv("GOFLAGS", "-modcacherw")  # Otherwise a user cannot remove build/.
-        return partial(printed_calls, build("go", Path("main.go"), tmp_path_factory.mktemp("robfig")))
+    require(shutil.which("go"), "no go")
+    program = tmp_path_factory.mktemp("robfig") / "robfig"
+    # -race shares the compiled standard library with the libraries' tests. Without the other, build/ is read-only.
+    command = ["go", "build", "-race", "-modcacherw", "-o", program]
+    subprocess.run(command, cwd=Path(__file__).with_name("robfig"), env=os.environ | GO_VARIABLES, check=True)
+    return partial(printed_calls, [str(program)])
 
 
 @pytest.fixture(scope="module")

@@ -3,6 +3,7 @@
 from simulation.mutants.subjects import (
     applications,
     ballots,
+    callers,
     disks,
     dropped_calls,
     due_ticks,
@@ -43,6 +44,7 @@ MUTANTS = tuple(
         due_ticks,
         dropped_calls,
         sidecar_jobs,
+        callers,
         slow_networks,
     )
     for mutant in subject.MUTANTS

@@ -29,7 +29,7 @@ import (
 
 const (
 	stepTime = 100 * time.Millisecond // from the check of the leadership to the write
-	needed   = 400 * time.Millisecond // the validity that a step needs, as in examples/go/app.go
+	needed   = 400 * time.Millisecond // the validity that a step needs
 	pause    = 20 * time.Millisecond  // between two questions of a standby to its sidecar
 )
 

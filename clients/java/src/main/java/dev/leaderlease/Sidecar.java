@@ -32,7 +32,7 @@ final class Sidecar {
     private final HttpClient client;
 
     Sidecar(String field, String address) {
-        if (!address.startsWith("http://") || URI.create(address).getHost() == null) {
+        if (!address.matches("http://[\\w.:\\[\\]-]+/?") || URI.create(address).getHost() == null) {
             throw new IllegalArgumentException(
                     "%s: invalid value '%s': must be a URL such as http://127.0.0.1:4040".formatted(field, address));
         }
