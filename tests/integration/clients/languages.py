@@ -23,34 +23,34 @@ def build_driver(language: str, folder: Path, library: Path | None = None) -> li
     return build(language, (DRIVERS / language / SOURCES[language]).read_text(), folder, library)
 
 
-def build(language: str, source: str, folder: Path, library: Path | None = None) -> list[str]:
-    """Build a program in an empty folder, and return the command that runs it."""
+def build(language: str, source: str, folder: Path, library: Path | None = None, *, is_test: bool = True) -> list[str]:
+    """Build a program in an empty folder, and return the command that runs it. A benchmark needs default options."""
     require(shutil.which(language), f"no {language} (the libraries need Go 1.27, Node.js 26, and JDK 25 with Maven)")
     file = folder / SOURCES[language]
     file.write_text(source)
-    return {"go": _go, "node": _node, "java": _java}[language](file, library or ROOT / "clients" / language)
+    return {"go": _go, "node": _node, "java": _java}[language](file, library or ROOT / "clients" / language, is_test)
 
 
-def _go(file: Path, library: Path) -> list[str]:
+def _go(file: Path, library: Path, is_test: bool) -> list[str]:
     """A program with a data race exits with 66 at once."""
     require(shutil.which("gcc"), "no gcc, which Go's race detector needs")
     shutil.copy(DRIVERS / "go" / "go.mod", file.parent)
-    for command in (["mod", "edit", f"-replace={GO_MODULE}={library}"], ["build", "-race", "-o", "program"]):
+    for command in (["mod", "edit", f"-replace={GO_MODULE}={library}"], ["build", f"-race={is_test}", "-o", "program"]):
         subprocess.run(["go", *command], cwd=file.parent, env=os.environ | GO_VARIABLES, check=True)
     return ["env", "GORACE=halt_on_error=1 atexit_sleep_ms=0", str(file.with_name("program"))]
 
 
-def _node(file: Path, library: Path) -> list[str]:
+def _node(file: Path, library: Path, _is_test: bool) -> list[str]:
     (file.parent / "node_modules").mkdir()
     (file.parent / "node_modules" / "leaderlease").symlink_to(library)
     return ["node", str(file)]
 
 
-def _java(file: Path, library: Path) -> list[str]:
+def _java(file: Path, library: Path, is_test: bool) -> list[str]:
     path = os.pathsep.join([str(file.parent), _java_dependencies()])
     subprocess.run(["javac", "-cp", path, "-d", file.parent, file, *library.glob("src/main/**/*.java")], check=True)
-    # These options only make the start quicker.
-    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", path, file.stem]
+    quick_start = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"] if is_test else []
+    return ["java", *quick_start, "-cp", path, file.stem]
 
 
 @cache
