@@ -17,6 +17,44 @@ updates:
       python:
         patterns: ["*"]
 
+  - package-ecosystem: gomod
+    directories: [/clients/go, /hack/staticcheck]
+    allow:
+      - dependency-type: all # Go lists a tool as an indirect dependency
+    schedule:
+      interval: weekly
+    cooldown:
+      default-days: 7
+    commit-message:
+      prefix: dependencies
+    groups:
+      gomod:
+        patterns: ["*"]
+
+  - package-ecosystem: npm
+    directory: /clients/node
+    schedule:
+      interval: weekly
+    cooldown:
+      default-days: 7
+    commit-message:
+      prefix: dependencies
+    groups:
+      npm:
+        patterns: ["*"]
+
+  - package-ecosystem: maven
+    directory: /clients/java
+    schedule:
+      interval: weekly
+    cooldown:
+      default-days: 7
+    commit-message:
+      prefix: dependencies
+    groups:
+      maven:
+        patterns: ["*"]
+
   - package-ecosystem: docker
     directory: /
     schedule:
