@@ -1,4 +1,4 @@
-"""Copies the version of the package to the files that name it: chart, Dockerfile, manual and examples.
+"""Copies the version of the package to the files that name it: chart, Dockerfile, libraries, manual and examples.
 
 To raise the version, change ``operator/leaderlease/version.py`` and run ``make manifests``.
 """
@@ -13,6 +13,7 @@ from leaderlease.version import __version__
 ROOT: Final = Path(__file__).parents[1]
 NUMBER: Final = r"\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?"
 IMAGE: Final = r"leaderlease/(?:agent|operator):"
+ARTIFACT: Final = r"<artifactId>leaderlease</artifactId>\s*<version>"
 PLACES: Final = (
     ("charts/leaderlease/Chart.yaml", r"^(?:version|appVersion): "),
     ("Dockerfile", r'org\.opencontainers\.image\.version="'),
@@ -21,6 +22,10 @@ PLACES: Final = (
     ("docs/**/*.md", IMAGE),
     ("manifests/fix-owner.yaml", IMAGE),
     ("examples/**/*.yaml", IMAGE),
+    ("clients/node/package*.json", r'"name": "leaderlease",\s+"version": "'),
+    ("clients/java/pom.xml", ARTIFACT),
+    ("docs/libraries.md", ARTIFACT),
+    ("docs/libraries.md", r"leaderlease-(?:go-|node-|java-)?"),
 )
 """Files, and the text that comes before the version in them. Other version numbers name earlier releases."""
 

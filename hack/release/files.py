@@ -10,13 +10,11 @@ from typing import Final
 import yaml
 
 from cluster.shell import run
-from release import packages, source
+from release import libraries, packages, source
 from release.names import TARGETS, Release, ReleaseError
 
 CHECKSUMS: Final = "SHA256SUMS"
 NOTES: Final = "release-notes.md"
-FILE_TIME_S: Final = 1_580_601_600
-"""The time of every file in an archive. Hatchling uses the same for the wheel and the sdist."""
 _PACKAGE: Final = re.compile(r"leaderlease-[^/]*\.(whl|tar\.gz|tgz)")
 """What pip and Helm may have written into the output folder."""
 
@@ -25,6 +23,7 @@ def write(release: Release, tree: Path, folder: Path) -> None:
     """Write all files except the checksums. ``tree`` comes from ``source.copy``, and names the registry afterwards."""
     source.build_package(tree, "sdist", folder)
     source.build_package(tree, "wheel", folder)
+    libraries.write(release, tree, folder)
     source.set_registry(release, tree)
     _package_chart(tree, folder)
     _write_manifests(release, tree, folder)
@@ -38,7 +37,7 @@ def _package_chart(tree: Path, folder: Path) -> None:
     chart = tree / source.CHART
     shutil.copy(tree / "LICENSE", chart)
     for path in chart.rglob("*"):
-        os.utime(path, (FILE_TIME_S, FILE_TIME_S))
+        os.utime(path, (source.FILE_TIME_S, source.FILE_TIME_S))
     run("helm", "package", chart, "--destination", folder)
 
 
@@ -58,9 +57,9 @@ def _write_manifests(release: Release, tree: Path, folder: Path) -> None:
 
 def _write_examples(tree: Path, folder: Path) -> None:
     """Write the folder, and an archive of it because a GitHub release cannot hold folders."""
-    shutil.copytree(tree / "examples", folder / "examples")
-    fixed = ("--sort=name", f"--mtime=@{FILE_TIME_S}", "--owner=0", "--group=0", "--numeric-owner", "--mode=a=rX,u+w")
-    run("tar", "--create", "--gzip", *fixed, "--file=examples.tar.gz", "examples", cwd=folder)
+    examples = shutil.copytree(tree / "examples", folder / "examples")
+    libraries.add_to_examples(tree, examples)
+    source.archive(examples, folder / "examples.tar.gz")
 
 
 def _changes(release: Release, tree: Path) -> str:

@@ -12,6 +12,8 @@ from release.names import TARGETS, Release, ReleaseError
 ROOT: Final = Path(__file__).parents[2]
 CHART: Final = "charts/leaderlease"
 FIX_OWNER: Final = "manifests/fix-owner.yaml"
+FILE_TIME_S: Final = 1_580_601_600
+"""The time of every file in an archive. Hatchling uses the same for the wheel and the sdist."""
 
 
 def build_package(tree: Path, kind: str, folder: Path) -> Path:
@@ -19,6 +21,12 @@ def build_package(tree: Path, kind: str, folder: Path) -> Path:
     run(sys.executable, "-m", "hatchling", "build", f"--target={kind}", f"--directory={folder}", cwd=tree)
     (package,) = folder.glob("leaderlease-*.whl" if kind == "wheel" else "leaderlease-*.tar.gz")
     return package
+
+
+def archive(folder: Path, file: Path) -> None:
+    """Write a compressed archive whose bytes depend only on the names and the content of the folder's files."""
+    fixed = ("--sort=name", f"--mtime=@{FILE_TIME_S}", "--owner=0", "--group=0", "--numeric-owner", "--mode=a=rX,u+w")
+    run("tar", "--create", "--gzip", *fixed, f"--file={file.absolute()}", folder.name, cwd=folder.parent)
 
 
 def require_current_locks() -> None:

@@ -1,5 +1,6 @@
 """Tests that the chart, images and documentation use the same version as the Python package."""
 
+import json
 import re
 import runpy
 from pathlib import Path
@@ -31,9 +32,18 @@ def test_version_bump_replaces_every_copy_of_old_version() -> None:
         "charts/leaderlease/Chart.yaml",
         "examples/billing.yaml",
         "docs/install.md",
+        "docs/libraries.md",
+        "clients/java/pom.xml",
+        "clients/node/package.json",
     ):
         assert "99.0.0" in raised[ROOT / name]
         assert __version__ not in raised[ROOT / name], name
+
+
+def test_version_bump_changes_only_the_library_in_the_lock_of_npm() -> None:
+    lock = json.loads(outputs("99.0.0")[ROOT / "clients" / "node" / "package-lock.json"])
+    assert lock["version"] == "99.0.0"
+    assert [name for name, package in lock["packages"].items() if package["version"] == "99.0.0"] == [""]
 
 
 def test_first_changelog_entry_matches_package_version() -> None:

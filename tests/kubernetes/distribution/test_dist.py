@@ -49,6 +49,8 @@ def test_the_folder_holds_the_whole_release_and_no_earlier_one(dist: Path) -> No
     assert {path.name for path in dist.iterdir()} == {
         *(WHEEL, "leaderlease-9.8.7rc1.tar.gz", CHART, "install.yaml", "fix-owner.yaml", "seal-policy.yaml"),
         *(f"leaderlease-agent-{VERSION}.cdx.json", f"leaderlease-operator-{VERSION}.cdx.json"),
+        *(f"leaderlease-go-{VERSION}.tar.gz", f"leaderlease-node-{VERSION}.tgz"),
+        *(f"leaderlease-java-{VERSION}.jar", f"leaderlease-java-{VERSION}.pom"),
         *("examples", "examples.tar.gz", "release-notes.md", "SHA256SUMS"),
     }
 
@@ -83,7 +85,19 @@ def test_the_chart_uses_only_images_of_the_registry(dist: Path, options: tuple[s
 def test_the_manifests_and_examples_use_only_images_of_the_registry(dist: Path) -> None:
     assert images_in((dist / "install.yaml").read_text()) == {AGENT, OPERATOR}
     for path in (dist / "fix-owner.yaml", *dist.glob("examples/*.yaml")):
-        assert images_in(path.read_text()) == {AGENT}, path
+        assert images_in(path.read_text()) == {"redis:8" if path.name == "singleton.yaml" else AGENT}, path
+
+
+def test_the_go_example_builds_without_the_clone_and_without_a_registry(dist: Path, tmp_path: Path) -> None:
+    run("tar", "xf", dist / "examples.tar.gz", cwd=tmp_path)
+    run("env", "GOPROXY=off", "go", "build", "-buildvcs=false", "-o", "app", ".", cwd=tmp_path / "examples" / "go")
+
+
+def test_only_the_sdist_has_the_source_of_the_libraries_and_none_of_their_build_output(dist: Path) -> None:
+    with tarfile.open(dist / "leaderlease-9.8.7rc1.tar.gz") as sdist, zipfile.ZipFile(dist / WHEEL) as wheel:
+        assert "leaderlease-9.8.7rc1/clients/java/pom.xml" in sdist.getnames()
+        assert not [name for name in sdist.getnames() if "/node_modules/" in name or "/target/" in name]
+        assert not [name for name in wheel.namelist() if "clients/" in name]
 
 
 def test_the_manifest_begins_with_the_namespace_and_the_resource_definitions(dist: Path) -> None:
