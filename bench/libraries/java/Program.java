@@ -33,7 +33,8 @@ void main(String[] arguments) throws Exception {
                     long began = System.nanoTime();
                     client.withLock(name, _ -> null);
                     long between = System.nanoTime();
-                    var id = post("/v1/locks", "{\"name\": \"" + name + "\"}").get("id");
+                    var id = post("/v1/locks", "{\"name\": \"" + name + "\"}")
+                            .get("id");
                     post("/v1/locks/" + id.getAsString() + "/release", "");
                     IO.println((between - began) / 1e6 + " " + (System.nanoTime() - between) / 1e6);
                 }

@@ -35,7 +35,6 @@ static final long POLL_MS = 20;
 static final Gson JSON = new GsonBuilder()
         .setFieldNamingPolicy(FieldNamingPolicy.LOWER_CASE_WITH_UNDERSCORES)
         .create();
-static final IOException FAILURE = new IOException("the scenario's failure");
 
 Scenario scenario;
 
@@ -75,7 +74,7 @@ Void work(Lease lease) throws IOException {
             }
         }
         if (scenario.fails()) {
-            throw FAILURE;
+            throw new IOException("the scenario's failure");
         }
         return null;
     } finally {

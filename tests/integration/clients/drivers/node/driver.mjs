@@ -18,7 +18,7 @@ async function work({ term, shard = 0, shardCount, slot, tick, attempt, signal, 
   emit("start", { term, shard, count: shardCount, slot, tick: tick && tick / 1000, attempt });
   try {
     if (scenario.need_ms !== undefined) checkUntilItFails(check);
-    for (let isCancelled = false; !existsSync(scenario.gate); ) {
+    for (let isCancelled = false; !existsSync(scenario.gate);) {
       if (signal.aborted && !isCancelled) {
         isCancelled = true;
         emit("cancelled", { term, shard, left_ms: remainingMs() });

@@ -110,7 +110,8 @@ final class Follower implements Callable<Void> {
                 }
             } else if (lease == null && isNew && one.remainingMs() > 0 && !isStopping) {
                 var begun = new Lease(one.term(), one.shard(), listed.count, listed.deadlineNanos(one.remainingMs()));
-                Threads.unstarted(title(listed.lease, begun), () -> run(listed.lease, begun)).start();
+                Threads.unstarted(title(listed.lease, begun), () -> run(listed.lease, begun))
+                        .start();
                 working.put(one.shard(), begun);
                 extended.add(one.shard());
             } else {
@@ -141,7 +142,8 @@ final class Follower implements Callable<Void> {
         }
         var why = lease.whyEnded(Duration.ZERO);
         lease.end();
-        boolean isOwn = error != null && !(error instanceof InterruptedException || error instanceof LeaseLostException);
+        boolean isOwn =
+                error != null && !(error instanceof InterruptedException || error instanceof LeaseLostException);
         if (why != null && isOwn) {
             Sidecar.LOG.log(WARNING, title(name, lease) + ": the work has failed after its interrupt", error);
         } else if (why != null && !why.equals(STEP_DOWN) && !why.equals(SHUTDOWN)) {

@@ -53,7 +53,8 @@ public sealed class Lease permits Run {
      * @throws LeaseLostException if the work must stop
      */
     public void check(Duration need) {
-        if (whyEnded(need) instanceof String why) {
+        var why = whyEnded(need);
+        if (why != null) {
             throw new LeaseLostException(why, null);
         }
     }

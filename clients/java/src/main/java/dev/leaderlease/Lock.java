@@ -49,7 +49,8 @@ final class Lock implements AutoCloseable {
                 var lease = new Lease(grant.term, grant.slot, 0, grant.deadlineNanos(grant.remainingMs));
                 return new Lock(sidecar, name, grant.id, lease);
             } catch (SidecarException error) {
-                if (error.isFinal() || !wait.minusNanos(System.nanoTime() - began).isPositive()) {
+                if (error.isFinal()
+                        || !wait.minusNanos(System.nanoTime() - began).isPositive()) {
                     throw error;
                 }
                 retries.failed(error, Duration.ofMillis(partMs));
@@ -62,7 +63,8 @@ final class Lock implements AutoCloseable {
         try {
             result = lease.run(work);
         } catch (Exception error) {
-            if (!(error instanceof LeaseLostException) && lease.whyEnded(Duration.ZERO) instanceof String why) {
+            var why = lease.whyEnded(Duration.ZERO);
+            if (why != null && !(error instanceof LeaseLostException)) {
                 throw new LeaseLostException(why, error);
             }
             throw error;

@@ -39,7 +39,9 @@ final class Scheduler implements Callable<Void> {
         try {
             while (!Thread.interrupted()) {
                 try {
-                    body.put("age_ms", Duration.ofNanos(System.nanoTime() - added).toMillis());
+                    body.put(
+                            "age_ms",
+                            Duration.ofNanos(System.nanoTime() - added).toMillis());
                     // An abandoned request can use up the only start.
                     var turn = body.containsKey("at_most_once")
                             ? sidecar.postAnyway("/v1/jobs/next", body, TURN_TIMEOUT)
@@ -72,7 +74,8 @@ final class Scheduler implements Callable<Void> {
         try {
             ended.get();
         } catch (InterruptedException interrupt) {
-            var timer = Threads.after(job.grace, () -> run.cancel("its call is shutting down, and the grace has passed"));
+            var timer =
+                    Threads.after(job.grace, () -> run.cancel("its call is shutting down, and the grace has passed"));
             ended.join();
             timer.cancel(false);
             throw interrupt;

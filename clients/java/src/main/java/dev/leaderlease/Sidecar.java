@@ -78,7 +78,8 @@ final class Sidecar {
     }
 
     private Future<Answer> startPost(String path, Map<String, Object> body) {
-        return start(HttpRequest.newBuilder(URI.create(address + path)).POST(BodyPublishers.ofString(JSON.toJson(body))));
+        return start(
+                HttpRequest.newBuilder(URI.create(address + path)).POST(BodyPublishers.ofString(JSON.toJson(body))));
     }
 
     private Future<Answer> start(HttpRequest.Builder request) {

@@ -15,7 +15,8 @@ import java.util.concurrent.ThreadFactory;
  */
 final class Threads {
     private static final Duration IDLE_TIMEOUT = Duration.ofSeconds(60);
-    private static final ThreadFactory DAEMONS = Thread.ofPlatform().name("leaderlease-", 1).daemon().factory();
+    private static final ThreadFactory DAEMONS =
+            Thread.ofPlatform().name("leaderlease-", 1).daemon().factory();
     private static final ScheduledThreadPoolExecutor TIMERS = new ScheduledThreadPoolExecutor(1, DAEMONS);
 
     /** Has at most a few threads for each call and lease. */

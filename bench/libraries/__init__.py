@@ -1,0 +1,1 @@
+"""The benchmark of the libraries for Go, Node.js and Java."""
