@@ -231,7 +231,7 @@ paths:
                         shard: {$ref: "#/components/schemas/Shard", description: It is 0 for a single lease.}
                         term: {$ref: "#/components/schemas/Term"}
                         remaining_ms: {type: integer, format: int64, minimum: 0, description: A permanent lock has 60 s.}
-                  reason: {type: string, description: Why there is no term.}
+                  reason: {type: string, description: Why there is no term to work in.}
                   cause: {type: string, description: "The code for `reason`, if it has one."}
                   waited_ms: {$ref: "#/components/schemas/Waited"}
                   wait_ms: {type: integer, minimum: 0, maximum: 10000, description: How long the next request may be held.}

@@ -1,6 +1,7 @@
 package leaderlease
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -58,8 +59,10 @@ func Grace(limit time.Duration) JobOption { return func(j *job) { j.grace = limi
 // Every runs work at each tick of a schedule, in one of the processes that have this job. The schedule is a cron
 // expression or a length such as "5m", and the name is a key such as "jobs/report".
 //
-// An error or a panic of the work is logged, and is the result of its tick. If the work was cancelled, another process
-// takes the tick over. Every returns nil when ctx and the running work have ended, or else a [SidecarError].
+// An error or a panic of the work is logged, and is the result of its tick. If the work was cancelled, or fails
+// after ctx has ended, another process takes the tick over.
+//
+// Every returns nil when ctx and the running work have ended, or else a [SidecarError].
 func Every(
 	ctx context.Context, schedule, name string, work func(ctx context.Context, run *Run) error, options ...JobOption,
 ) error {
@@ -89,6 +92,8 @@ func Every(
 		turn, err := post(asking, "/v1/jobs/next", j.body, turnTimeout)
 		switch {
 		case isFinal(err) && statusOf(err) != http.StatusForbidden: // The set may yet be declared or resumed.
+			// In a goroutine, the result may never be read.
+			slog.ErrorContext(ctx, "leaderlease: the job will never run", "name", name, "error", err)
 			return err
 		case err != nil:
 			attempts.failed(ctx, err)
@@ -96,14 +101,15 @@ func Every(
 		case turn.ID == "":
 			sleepByWallClock(ctx, milliseconds(turn.SleepMs))
 		default:
-			j.run(running, turn)
+			j.run(running, ctx, turn)
 		}
 		attempts.succeeded()
 	}
 	return nil
 }
 
-func (j *job) run(ctx context.Context, turn *answer) {
+// run makes one start. Its work gets ctx, which ends a grace after call.
+func (j *job) run(ctx, call context.Context, turn *answer) {
 	held := hold(ctx, j.name, turn)
 	defer held.release()
 	run := &Run{Lease: held.lease, Tick: time.Unix(turn.Tick, 0).UTC(), Attempt: turn.Attempt}
@@ -115,8 +121,8 @@ func (j *job) run(ctx context.Context, turn *answer) {
 			// Work that returns nil after a cancellation may have returned early.
 			if why := context.Cause(held.lease.ctx); why == late {
 				failure = late
-			} else if why != nil {
-				log.WarnContext(ctx, "leaderlease: the run was interrupted", "reason", why)
+			} else if why != nil || failure != nil && call.Err() != nil { // The shutdown may have caused the failure.
+				log.WarnContext(ctx, "leaderlease: the run was interrupted", "reason", cmp.Or(why, failure))
 				return
 			}
 			result := "succeeded"

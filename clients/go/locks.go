@@ -13,6 +13,7 @@ import (
 const (
 	waitMax             = 60 * time.Second // the sidecar's limit for one request
 	quorumTimeout       = 15 * time.Second // how much longer than its wait a request for a lock can take
+	quietWait           = 5 * time.Second  // after which a wait is logged
 	refreshesPerLease   = 4
 	shortestRefreshTime = 50 * time.Millisecond
 )
@@ -61,6 +62,9 @@ func withGrant(ctx context.Context, name string, body fields, work Work, options
 
 func acquire(ctx context.Context, name string, body fields, wait time.Duration) (*answer, error) {
 	attempts := retries{name: name, longest: longestPause}
+	defer time.AfterFunc(quietWait, func() {
+		slog.InfoContext(ctx, "leaderlease: still waiting; locks are not reentrant", "name", name)
+	}).Stop()
 	for began := time.Now(); ; {
 		part := min(max(0, wait-time.Since(began)), waitMax)
 		body["wait"] = durationText(part + time.Millisecond - 1) // Rounded up, or a 423 would come too early.
@@ -75,6 +79,8 @@ func acquire(ctx context.Context, name string, body fields, wait time.Duration) 
 			return nil, fmt.Errorf("%w: %w", ErrLocked, err)
 		case isOver || isFinal(err):
 			return nil, err
+		case statusOf(err) == http.StatusLocked:
+			continue // The sidecar has waited already.
 		}
 		attempts.longest = min(longestPause, max(firstPause, wait-time.Since(began)))
 		attempts.failed(ctx, err)

@@ -77,6 +77,8 @@ type answer struct {
 	Cause       string `json:"cause"`
 	Reason      string `json:"reason"`
 	WaitMs      int64  `json:"wait_ms"`
+	Released    *bool  `json:"released"`
+	Recorded    bool   `json:"recorded"`
 	Terms       []struct {
 		Shard       int   `json:"shard"`
 		Term        int64 `json:"term"`
@@ -116,6 +118,10 @@ func send(
 	if err != nil {
 		return nil, fmt.Errorf("leaderlease: the sidecar at %s has not answered: %w", request.URL.Host, err)
 	}
+	isKnown := result.Lease+result.ID != "" || result.RemainingMs+result.SleepMs > 0 || result.Released != nil
+	if result.Error == "" && !isKnown && !result.Recorded {
+		result.Error = fmt.Sprintf("the server at %s is not a sidecar; check LEADERLEASE_URL", request.URL.Host)
+	}
 	if result.Error != "" {
 		return nil, &SidecarError{Status: response.StatusCode, Message: result.Error}
 	}
@@ -154,9 +160,7 @@ func (r *retries) failed(ctx context.Context, err error) {
 		slog.WarnContext(ctx, "leaderlease: trying again", "name", r.name, "error", err)
 	}
 	r.pause = min(max(2*r.pause, firstPause), r.longest)
-	if r.status != http.StatusLocked { // The sidecar has waited already.
-		sleep(ctx, r.pause/2+rand.N(r.pause/2))
-	}
+	sleep(ctx, r.pause/2+rand.N(r.pause/2))
 }
 
 func (r *retries) succeeded() { r.pause = 0 }

@@ -102,6 +102,10 @@ func follow(ctx context.Context, kind, name string, work Work) error {
 			done = nil
 		}
 	}
+	if ctx.Err() == nil { // In a goroutine, the result may never be read.
+		slog.WarnContext(ctx, "leaderlease: the call has ended before its context, and competes no more",
+			"name", cmp.Or(name, "leader"), "error", f.result)
+	}
 	return f.result
 }
 
@@ -124,7 +128,7 @@ func (f *follower) ask(ctx context.Context, kind, name string) {
 		f.submit(ctx, func() { f.apply(listed) })
 		attempts.succeeded()
 		waitMs = listed.WaitMs
-		if len(listed.Terms) > 0 {
+		if listed.Reason == "" {
 			clear(explained)
 		} else if !explained[listed.Cause] && f.ctx.Err() == nil {
 			explained[listed.Cause] = true

@@ -31,7 +31,7 @@ void main(String[] arguments) throws Exception {
             default -> {
                 for (int done = 0; done < Integer.parseInt(arguments[2]); done++) {
                     long began = System.nanoTime();
-                    client.withLock(name, _ -> null);
+                    client.withLock(name, _ -> {});
                     long between = System.nanoTime();
                     var id = post("/v1/locks", "{\"name\": \"" + name + "\"}")
                             .get("id");

@@ -26,9 +26,13 @@ export function checkTime(field, value, mostMs = Infinity) {
 
 /**
  * @param {unknown} work
- * @param {object} unknown The options that the caller has not read.
+ * @param {object} options
+ * @param {string[]} own The options besides those of all calls.
  */
-export function checkCall(work, unknown) {
+export function checkCall(work, options, ...own) {
   if (typeof work !== "function") refuse("work", work, "a function");
-  for (const name of Object.keys(unknown)) refuse("option", name, "one of those in the package's types");
+  const allowed = [...own, "signal", "logger"];
+  for (const name of Object.keys(options)) {
+    if (!allowed.includes(name)) refuse("option", name, `one of ${allowed.join(", ")}`);
+  }
 }

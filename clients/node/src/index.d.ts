@@ -76,13 +76,13 @@ export interface JobOptions extends Options {
  * Runs `work` in each term in which this pod leads, and resolves after `signal` has aborted. If the work ends without an
  * abort, the call releases the lease, and resolves or rejects as the work did.
  */
-export function whileLeader(work: (lease: Lease) => unknown, options?: LeaderOptions): Promise<void>;
+export function whileLeader(work: (lease: Lease) => PromiseLike<unknown>, options?: LeaderOptions): Promise<void>;
 
 /**
  * Runs `work` for each shard of the set that this pod owns, and again in each new term. It ends like `whileLeader`: if one
  * work ends without an abort, all are aborted.
  */
-export function eachShard(name: string, work: (shard: Shard) => unknown, options?: Options): Promise<void>;
+export function eachShard(name: string, work: (shard: Shard) => PromiseLike<unknown>, options?: Options): Promise<void>;
 
 /** Returns the shard of a key among `count` shards. It is the same in all languages. */
 export function shardOf(key: string, count: number): number;
@@ -111,8 +111,8 @@ export function withSlot<T>(
  * Runs `work` at each tick, in one of the processes that have this job. The schedule is a cron expression or a length such
  * as "5m", and the name is a key such as "jobs/report".
  *
- * An error of the work is logged, and is the result of its tick. If the work was aborted, another process takes the tick
- * over. The call resolves after `signal` has aborted and the running work has ended.
+ * An error of the work is logged, and is the result of its tick. If the work was aborted, or fails after `signal` has
+ * aborted, another process takes the tick over. The call resolves after that abort, when the running work has ended.
  */
 export function every(schedule: string, name: string, work: (run: Run) => unknown, options?: JobOptions): Promise<void>;
 

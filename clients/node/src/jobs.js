@@ -11,13 +11,15 @@ const TURN_TIMEOUT_MS = 60_000;
 const RESULT_TIMEOUT_MS = 30_000; // for all attempts to record a result
 const CLOCK_PERIOD_MS = 5000; // how often a sleeping job looks whether the wall clock was set
 
-/** @typedef {{ name: string, work: (run: types.Run) => unknown, timeoutMs: number, logger: types.Logger }} Job */
+/**
+ * @typedef {{ name: string, work: (run: types.Run) => unknown, timeoutMs: number, logger: types.Logger,
+ *   signal: AbortSignal | undefined }} Job
+ */
 
 /** @type {typeof types.every} */
 export async function every(schedule, name, work, options = {}) {
-  const { timezone, timeoutMs = 0, maxDelayMs, atMostOnce, graceMs = GRACE_MS, ...others } = options;
-  const { signal, logger = console, ...unknown } = others;
-  checkCall(work, unknown);
+  const { timezone, timeoutMs = 0, maxDelayMs, atMostOnce, graceMs = GRACE_MS, signal, logger = console } = options;
+  checkCall(work, options, "timezone", "timeoutMs", "maxDelayMs", "atMostOnce", "graceMs");
   checkTime("timeoutMs", timeoutMs, TIMER_MAX_MS);
   checkTime("graceMs", graceMs, TIMER_MAX_MS);
   const maxDelay = maxDelayMs === undefined ? undefined : `${maxDelayMs}ms`;
@@ -40,7 +42,7 @@ export async function every(schedule, name, work, options = {}) {
         continue;
       }
       retries.succeeded();
-      if (turn.id) await run({ name, work, timeoutMs, logger }, turn, running.signal);
+      if (turn.id) await run({ name, work, timeoutMs, logger, signal }, turn, running.signal);
       else await sleepByWallClock(turn.sleep_ms, signal);
     }
   } finally {
@@ -74,9 +76,10 @@ async function run(job, turn, signal) {
   try {
     const why = await failure;
     clearTimeout(timer);
-    // Work that resolves after an abort may have ended early.
-    if (holding.signal.aborted && holding.signal.reason !== late) {
-      job.logger.warn(`${title} was interrupted: ${messageOf(holding.signal.reason)}`);
+    // Work that resolves after an abort may have ended early, and a shutdown may have caused a failure.
+    const { aborted, reason } = holding.signal;
+    if (aborted ? reason !== late : why && job.signal?.aborted) {
+      job.logger.warn(`${title} was interrupted: ${aborted ? messageOf(reason) : why}`);
       return;
     }
     if (why) job.logger.error(`${title} has failed: ${why}`);

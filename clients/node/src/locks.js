@@ -3,10 +3,11 @@
 /** @import { Answer } from "./sidecar.js" */
 import { TIMER_MAX_MS, checkCall, checkTime, refuse } from "./arguments.js";
 import { Holding, LeaseLostError } from "./lease.js";
-import { Retries, ask, isFinal, messageOf } from "./sidecar.js";
+import { LockedError, Retries, ask, isFinal, messageOf } from "./sidecar.js";
 
 const WAIT_MAX_MS = 60_000; // the sidecar's limit for one request
 const QUORUM_TIMEOUT_MS = 15_000; // how much longer than its wait a request for a lock can take
+const QUIET_WAIT_MS = 5000; // after which a wait is logged
 const REFRESHES_PER_LEASE = 4;
 const SHORTEST_REFRESH_MS = 50;
 
@@ -29,10 +30,13 @@ export async function withSlot(name, limit, work, options) {
  * @param {types.LockOptions} options
  * @returns {Promise<Awaited<T>>}
  */
-async function withGrant(wanted, work, { waitMs = Infinity, signal, logger = console, ...unknown } = {}) {
-  checkCall(work, unknown);
+async function withGrant(wanted, work, options = {}) {
+  checkCall(work, options, "waitMs");
+  const { waitMs = Infinity, signal, logger = console } = options;
   checkTime("waitMs", waitMs);
-  const grant = await acquire(wanted, waitMs, signal, logger);
+  const explain = () => logger.info(`leaderlease: ${wanted.name}: still waiting; locks are not reentrant`);
+  const timer = setTimeout(explain, QUIET_WAIT_MS);
+  const grant = await acquire(wanted, waitMs, signal, logger).finally(() => clearTimeout(timer));
   const lock = new Lock(wanted.name, grant, signal, logger);
   /** @param {unknown} [cause] */
   function throwIfLost(cause) {
@@ -69,6 +73,7 @@ async function acquire(wanted, waitMs, signal, logger) {
       return await ask("/v1/locks", { body, timeoutMs: partMs + QUORUM_TIMEOUT_MS, signal });
     } catch (error) {
       if (signal?.aborted || isFinal(error) || performance.now() >= until) throw error;
+      if (error instanceof LockedError) continue; // The sidecar has waited already.
       await retries.failed(error, signal, until - performance.now());
     }
   }

@@ -11,6 +11,8 @@ const IDLE_TIMEOUT_MS = 60_000; // shorter than that of the sidecar
 const CONNECTIONS_MAX = 16; // that are kept open, and for the releases of terms
 const FIRST_PAUSE_MS = 100;
 const LONGEST_PAUSE_MS = 5000;
+/** Each answer has one of these. */
+const KNOWN_FIELDS = ["lease", "remaining_ms", "sleep_ms", "released", "recorded"];
 
 // Unlike fetch and the global agent, these never use a proxy.
 const direct = new Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: CONNECTIONS_MAX });
@@ -77,7 +79,10 @@ export async function ask(path, { body, timeoutMs = ANSWER_TIMEOUT_MS, signal, m
       signal?.throwIfAborted();
       throw new Error(`the sidecar at ${url.host} has not answered: ${cause.message || cause.code}`, { cause });
     });
-  if (answer.error) throw new (status === 423 ? LockedError : SidecarError)(answer.error, status);
+  if (answer?.error) throw new (status === 423 ? LockedError : SidecarError)(answer.error, status);
+  if (!KNOWN_FIELDS.some((field) => answer?.[field] !== undefined)) {
+    throw new SidecarError(`the server at ${url.host} is not a sidecar; check LEADERLEASE_URL`, status);
+  }
   return { ...answer, since: askedAt + (answer.waited_ms ?? 0) };
 }
 
@@ -109,7 +114,6 @@ export class Retries {
     }
     this.#status = status;
     this.#pauseMs = Math.max(FIRST_PAUSE_MS, Math.min(2 * this.#pauseMs, longestMs, LONGEST_PAUSE_MS));
-    if (error instanceof LockedError) return; // The sidecar has waited already.
     await sleep((this.#pauseMs * (1 + Math.random())) / 2, signal);
   }
 

@@ -6,22 +6,24 @@ import { inspect } from "node:util";
 import { crc32 } from "node:zlib";
 import { checkCall, refuse } from "./arguments.js";
 import { Holding, LeaseLostError } from "./lease.js";
-import { ANSWER_TIMEOUT_MS, Retries, ask, isFinal, releases } from "./sidecar.js";
+import { ANSWER_TIMEOUT_MS, Retries, ask, isFinal, messageOf, releases } from "./sidecar.js";
 
 /** Keeps the pause after a failure well below the duration of a lease. */
 const LONGEST_PAUSE_MS = 1000;
 const SHARDS_MAX = 256;
 
 /** @type {typeof types.whileLeader} */
-export async function whileLeader(work, { lease = "", signal, logger = console, ...unknown } = {}) {
-  checkCall(work, unknown);
+export async function whileLeader(work, options = {}) {
+  checkCall(work, options, "lease");
+  const { lease = "", signal, logger = console } = options;
   await new Follower(work, logger).follow({ lease }, lease || "leader", signal);
 }
 
 /** @type {typeof types.eachShard} */
-export async function eachShard(name, work, { signal, logger = console, ...unknown } = {}) {
+export async function eachShard(name, work, options = {}) {
   if (typeof name !== "string") refuse("name", name, "the name of a set of shards");
-  checkCall(work, unknown);
+  checkCall(work, options);
+  const { signal, logger = console } = options;
   await new Follower(work, logger).follow({ shards: name }, name, signal);
 }
 
@@ -57,11 +59,17 @@ class Follower {
   #logger;
 
   /**
-   * @param {(shard: types.Shard) => unknown} work
+   * @param {(shard: types.Shard) => PromiseLike<unknown>} work
    * @param {types.Logger} logger
    */
   constructor(work, logger) {
-    this.#work = work;
+    this.#work = (/** @type {types.Shard} */ shard) => {
+      const result = work(shard);
+      // A function that only starts a timer would leave it running after the release.
+      if (typeof result?.then !== "function")
+        refuse("result of work", result, "a promise that lasts as long as the work");
+      return result;
+    };
     this.#logger = logger;
   }
 
@@ -79,6 +87,10 @@ class Follower {
     await this.#idle.promise;
     asking.abort();
     signal?.removeEventListener("abort", stop);
+    if (!signal?.aborted) {
+      const why = this.#failure.length ? messageOf(this.#failure[0]) : "its work has resolved";
+      this.#logger.warn(`leaderlease: ${name}: the call has ended, and competes no more: ${why}`);
+    }
     if (this.#failure.length) throw this.#failure[0];
   }
 
@@ -105,7 +117,7 @@ class Follower {
       this.#apply(listed);
       retries.succeeded();
       waitMs = listed.wait_ms;
-      if (listed.terms.length) explained.clear();
+      if (!listed.reason) explained.clear();
       else if (!explained.has(listed.cause) && !this.#stopping.signal.aborted) {
         explained.add(listed.cause);
         this.#logger.info(`leaderlease: ${listed.lease}: standing by: ${listed.reason}`);

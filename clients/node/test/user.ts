@@ -11,7 +11,7 @@ async function work({ term, signal, check, remainingMs }: Lease): Promise<string
 }
 
 await whileLeader(work, { lease: "reports", signal, logger: console });
-await eachShard("queues", ({ shard, shardCount }) => shardOf("item", shardCount) === shard);
+await eachShard("queues", async ({ shard, shardCount }) => shardOf("item", shardCount) === shard);
 await every("5m", "jobs/report", (run) => run.tick.getTime() + run.attempt, { atMostOnce: true, signal });
 (await leader()) satisfies string | null;
 (await withSlot("jobs/exports", 3, ({ slot }) => slot)) satisfies number;

@@ -74,7 +74,7 @@ def report_in_log(log: str, name: str) -> SidecarReport:
     records = [replace(record, msg=_line(record.msg)) for record in map(_parse_line, log.splitlines())]
     report = SidecarReport(cause="")
     endpoint = EndpointReport()
-    troubles: dict[str, tuple[str, str]] = {}
+    troubles: dict[tuple[str, str], tuple[str, str]] = {}
     for record in (one for one in records if one.event and one.lease in ("", name)):
         detail = record.msg.removeprefix(f"{name}: ").split(": ", 1)[-1]
         endpoint = _endpoint_after(endpoint, record, detail)
@@ -86,11 +86,14 @@ def report_in_log(log: str, name: str) -> SidecarReport:
             case LogEvent.REQUEST_REFUSED | LogEvent.WRITE_ACCEPTED:
                 report = replace(report, cause=record.cause)
             case LogEvent.HEALTH_CHANGED | LogEvent.QUORUM_CHANGED | LogEvent.IDLE:
-                troubles[record.event] = (record.cause, detail)
+                # A health check is about the pod, and a library's call about one lease. Neither replaces the other.
+                scope = record.lease if record.event == LogEvent.HEALTH_CHANGED else ""
+                troubles[record.event, scope] = (record.cause, detail)
     if any(one.logger.startswith("leaderlease.endpoint") for one in records):
         report = replace(report, endpoint=endpoint)
-    for event in (LogEvent.IDLE, LogEvent.HEALTH_CHANGED, LogEvent.QUORUM_CHANGED):
-        cause, reason = troubles.get(event, ("", ""))
+    health = LogEvent.HEALTH_CHANGED
+    for event, scope in ((LogEvent.IDLE, ""), (health, ""), (health, name), (LogEvent.QUORUM_CHANGED, "")):
+        cause, reason = troubles.get((event, scope), ("", ""))
         if cause and not report.is_leader:
             state = UNHEALTHY if event is LogEvent.HEALTH_CHANGED else report.state
             return replace(report, state=state, reason=reason, cause=cause)
@@ -132,7 +135,9 @@ def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause |
     edit = commands.edit_template(facts, pod)
     match reason:
         case causes.HEALTH_CHECK_FAILING:
-            advice = "Repair the application, or correct the annotation leaderlease.dev/health-*. To see the pod"
+            advice = (
+                "Repair the application, or correct its annotation leaderlease.dev/health-*, if any. To see the pod"
+            )
             return Cause(reason, f"fails its health check: {words}", advice, describe)
         case causes.OTHER_CLUSTER:
             advice = "If the nodes were installed again on purpose, replace the pod"

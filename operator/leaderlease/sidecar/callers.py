@@ -51,9 +51,9 @@ class _Caller:
     until_ms: float = 0.0
     back_by_ms: float = 0.0
 
-    def may_work(self, now_ms: float) -> bool:
+    def may_work_until_ms(self) -> float:
         """Work can outlast its deadline, so a caller that still asks counts, too."""
-        return self.requests > 0 or now_ms < max(self.until_ms, self.back_by_ms)
+        return math.inf if self.requests > 0 else max(self.until_ms, self.back_by_ms)
 
 
 class Callers:
@@ -65,7 +65,7 @@ class Callers:
     def arrive(self, name: str, now_ms: float) -> bool:
         """Note a request. Return False if there is no room for another caller."""
         if name not in self._callers:
-            self._callers = {key: one for key, one in self._callers.items() if one.may_work(now_ms)}
+            self._callers = {key: one for key, one in self._callers.items() if now_ms < one.may_work_until_ms()}
             if len(self._callers) >= CALLERS_MAX:
                 return False
             self._callers[name] = _Caller()
@@ -100,14 +100,23 @@ class Callers:
         caller.requests -= 1
         caller.back_by_ms = now_ms + (RECONNECT_MS if caller.working else 0)
 
-    def release(self, name: str, *, shard: int, term: int, now_ms: float) -> bool:
-        """Note that a caller's work in a term has ended, and return whether that of all callers has."""
+    def release(self, name: str, *, shard: int, term: int, now_ms: float) -> None:
+        """Note that a caller's work in a term has ended."""
         if (caller := self._callers.get(name)) is not None and caller.working.get(shard) == term:
             del caller.working[shard]
             if not caller.working:
                 caller.until_ms = 0.0
                 caller.back_by_ms = min(caller.back_by_ms, now_ms + RETURN_MS)
-        return not any(one.working.get(shard) == term and one.may_work(now_ms) for one in self._callers.values())
+
+    def working_until_ms(self, *, shard: int, term: int) -> float:
+        """Return until when a caller may work in a term, if nothing else happens."""
+        working = (one for one in self._callers.values() if one.working.get(shard) == term)
+        return max((one.may_work_until_ms() for one in working), default=-math.inf)
+
+    @property
+    def has_unreleased_work(self) -> bool:
+        """Whether a caller was given a term, and has not released it."""
+        return any(one.working for one in self._callers.values())
 
     def gone_at_ms(self) -> float:
         """Return when no caller is left if nothing else happens. It is infinite while a request is unanswered."""

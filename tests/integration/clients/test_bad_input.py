@@ -1,5 +1,8 @@
 """A request that can only fail is sent once, and its error has the sidecar's sentence."""
 
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from threading import Thread
+
 import pytest
 
 from integration.clients.lab import Lab
@@ -41,3 +44,26 @@ def test_lock_of_a_set_that_is_not_declared_is_refused(lab: Lab) -> None:
 def test_address_that_is_not_a_url_is_refused(lab: Lab, address: str) -> None:
     result = lab.start(address, "leader").result()
     assert (result["error"], "LEADERLEASE_URL" in result["text"], address in result["text"]) == ("refused", True, True)
+
+
+class Stranger(BaseHTTPRequestHandler):
+    """Another service on the sidecar's port."""
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(self.server.status)
+        self.end_headers()
+        self.wfile.write(b'{"message": "hello"}')
+
+
+@pytest.mark.parametrize(("use", "status"), first_in_ci([("lock", 200), ("lock", 404), ("leader", 200), ("job", 404)]))
+def test_answer_of_another_server_starts_no_work(lab: Lab, use: str, status: int) -> None:
+    with HTTPServer(("127.0.0.1", 0), Stranger) as server:
+        server.status = status
+        Thread(target=server.serve_forever, args=[0.05]).start()
+        try:
+            driver = lab.start(f"http://127.0.0.1:{server.server_port}", use, schedule="1s")
+            result = driver.result()
+        finally:
+            server.shutdown()
+    assert (result["error"], "LEADERLEASE_URL" in result["text"], driver.events("start")) == ("refused", True, [])

@@ -50,17 +50,18 @@ def test_run_is_taken_over_after_its_grace_and_after_a_kill(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_shutdown_lets_a_run_finish_within_its_grace(lab: Lab) -> None:
+@pytest.mark.parametrize(("fails", "step"), [(False, SUCCEEDED), (True, 1)])
+def test_shutdown_lets_a_run_and_its_lock_go_on_and_a_failure_then_is_no_result(lab: Lab, fails, step) -> None:
     relay = lab.relay(start_sidecar(lab))
     lab.miss_a_tick()
-    driver = start_job(lab, relay)
-    driver.until("start")
+    driver = start_job(lab, relay, inner=f"{lab.name}/inner", fails=fails)
+    lab.until("the run has its inner lock", lambda: relay.count("/refresh") > 2 and lab.holder("inner"))
     driver.shut_down()
     before = relay.count("/refresh")
     lab.until("it still refreshes", lambda: relay.count("/refresh") > before + 2)
     driver.finish()
     assert (driver.error(), driver.events("cancelled")) == (None, [])
-    assert (lab.job().step, lab.holder("key")) == (SUCCEEDED, "")
+    assert (lab.job().step, lab.holder("key")) == (step, "")
 
 
 @pytest.mark.slow

@@ -5,6 +5,7 @@ import signal
 import pytest
 
 from integration.clients.lab import ONLY_RELEASE, Lab
+from leaderlease.sidecar.api.terms import GONE
 from support.durations import SHORT_LEASE
 
 
@@ -59,16 +60,21 @@ def test_work_that_ignores_a_step_down_keeps_its_last_deadline_and_gets_no_secon
 
 
 @pytest.mark.parametrize("fails", [True, pytest.param(False, marks=pytest.mark.slow)])
-def test_work_that_ends_by_itself_ends_the_call_with_its_result(lab: Lab, fails: bool) -> None:
+def test_work_that_ends_by_itself_releases_and_says_so(lab: Lab, language: str, fails: bool) -> None:
     lab.declare()
     sidecar = lab.sidecar(*ONLY_RELEASE)
     driver = lab.start(sidecar, "leader", fails=fails)
     driver.until("start")
     rival = lab.rival()
     driver.finish()
-    assert driver.error() == ("failed" if fails else None)
     assert driver.until("end")["at_ms"] < rival.result().at_ms
-    sidecar.until_state("unhealthy")
+    if fails and language == "java":  # Its call runs in the background, where nobody would get the error.
+        driver.until("log", level="error")
+        rival.result().lease.release()
+        driver.until("start", 2)
+    else:
+        assert (driver.error(), len(driver.events("log", level="warn"))) == ("failed" if fails else None, 1)
+        sidecar.until_state("unhealthy")
 
 
 @pytest.mark.slow
@@ -81,7 +87,9 @@ def test_killed_process_loses_the_lease_without_a_port_and_its_successor_leads_a
     driver.kill()
     rival.result().lease.release()
     sidecar.until_state("unhealthy")
-    assert lab.start(sidecar, "leader").until("start")["term"] == rival.result().lease.term + 1
+    restarted = lab.start(sidecar, "leader")
+    assert restarted.until("start")["term"] == rival.result().lease.term + 1
+    assert not [one for one in restarted.events("log") if GONE in one["text"]]
 
 
 def test_check_fails_after_a_freeze_before_any_timer_has_fired(lab: Lab) -> None:

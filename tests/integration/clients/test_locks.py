@@ -63,6 +63,7 @@ def test_shutdown_keeps_the_lock_until_the_work_has_returned_and_withdraws_a_wai
     holder.until("start")
     waiter = lab.start(sidecar, "lock")
     lab.until("the second waits", lambda: lab.client.get(f"{lab.full_name}/key").candidates)
+    waiter.until("log", level="info")
     waiter.shut_down()
     assert waiter.error() == "cancelled"
 
@@ -123,3 +124,15 @@ def test_semaphore_admits_its_limit_and_then_the_waiter(lab: Lab) -> None:
     holders[1].finish()
     assert waiter.until("start")["slot"] == slots[1]
     assert waiter.until("start")["at_ms"] > holders[1].until("end")["at_ms"]
+
+
+@pytest.mark.slow
+def test_loss_of_an_inner_lock_does_not_hide_the_loss_of_the_outer_one(lab: Lab) -> None:
+    lab.declare(keys=True)
+    sidecar = lab.sidecar("--max-remaining", "4s", kind="locks")
+    driver = lab.start(sidecar, "lock", inner=f"{lab.name}/inner")
+    lab.until("it has both locks", lambda: lab.holder("inner"))
+    sidecar.signal(signal.SIGSTOP)
+    driver.until("end")
+    sidecar.signal(signal.SIGCONT)
+    assert driver.error() == "lost"

@@ -44,7 +44,7 @@ const consume = (shard, term, signal) => (console.log(`consume ${shard}`), once(
 const report = async (tick) => console.log(`report ${tick / 1000}`);
 SNIPPET""",
     "java": """import dev.leaderlease.*;
-int upload(long term) throws IOException { IO.println("upload " + term); return 1; }
+void upload(long term) throws IOException { IO.println("upload " + term); }
 void consume(int shard, long term) throws Exception { IO.println("consume " + shard); Thread.sleep(Long.MAX_VALUE); }
 void report(Instant tick) { IO.println("report " + tick.getEpochSecond()); }
 void main() throws Exception {

@@ -126,7 +126,7 @@ FAULTS = {
     ),
     "interrupted run counts as a success": Fault(
         "node/src/jobs.js",
-        "holding.signal.aborted && holding.signal.reason !== late",
+        "aborted ? reason !== late : why && job.signal?.aborted",
         "false",
         jobs.test_run_is_taken_over_after_its_grace_and_after_a_kill,
     ),

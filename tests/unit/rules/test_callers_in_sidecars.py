@@ -110,9 +110,40 @@ async def test_p20_caller_that_still_asks_counts_after_its_deadline_and_a_dead_o
     assert await release(pod, "a") == 202
     await asyncio.sleep(2 * PERMANENT_MS / 1000)
     assert await release(pod, "a") == 202
+    assert await pod.other.verify(NAME, 1)
     slow.cancel()
     await asyncio.sleep(SETTLE_S)
+    assert not await pod.other.verify(NAME, 1)
+
+
+@pytest.mark.parametrize("pod", ["never"], indirect=True)
+@pytest.mark.parametrize("has_restarted", [False, True])
+async def test_p20_release_of_a_permanent_lock_follows_the_deadline_of_a_dead_caller(pod: Pod, has_restarted) -> None:
+    await ask(pod, "crashed")
+    deadline_s = now_s() + PERMANENT_MS / 1000
+    if has_restarted:
+        await kill(pod)
+        await pod.start()
+    await ask(pod, "a")
+    assert await release(pod, "a") == 202
+    await asyncio.sleep(deadline_s - now_s() - 0.1)
+    assert await pod.other.verify(NAME, 1)
+    await asyncio.sleep(SETTLE_S)
+    assert not await pod.other.verify(NAME, 1)
+
+
+async def test_p21_caller_that_vanishes_during_its_work_leaves_a_lease_with_a_lock_delay_to_expire(pod: Pod) -> None:
+    await pod.other.declare(NAME, duration=10, lock_delay=60)
+    asking = keep_asking(pod, "a")
+    await asyncio.sleep(1)
     assert await release(pod, "a") == 200
+    await asyncio.sleep(SETTLE_S)
+    assert pod.state() == ("leading", 2)
+    rival = await pod.queue("pod-b")
+    asking.cancel()
+    crashed_s = now_s()
+    await rival
+    assert now_s() > crashed_s + 60
 
 
 async def test_p20_late_release_of_a_caller_does_not_end_a_later_term(pod: Pod) -> None:

@@ -19,6 +19,7 @@ from leaderlease.base.log_fields import LogEvent, about
 from leaderlease.client.core.clock import Clock
 from leaderlease.errors import CauseCode
 from leaderlease.pod.client import Trouble
+from leaderlease.pod.tasks import Tasks
 from leaderlease.sidecar.api.bodies import decode_body
 from leaderlease.sidecar.api.feed import Entry, Feed
 from leaderlease.sidecar.callers import CALLERS_MAX, HOLD_MAX_MS, Callers, Term
@@ -30,8 +31,10 @@ CALLER_CHARS_MAX: Final = 64
 PERMANENT_MS: Final = 60_000
 """The time that a permanent lock promises. Without an end, a crashed caller would prevent every later release."""
 EXAMPLE: Final = '{"lease": "billing", "caller": "5f0c1e7a", "wait_ms": 0}'
-GONE: Final = "it no longer asks for its terms, so it has exited or hangs, or its call of the library has returned"
-SHARED: Final = "one of several callers has ended its work"
+GONE: Final = (
+    "no call of the library asks for terms any more, so the process has exited or hangs, or the call has ended"
+)
+SHARED: Final = "a caller has ended its work, and the release waits for another, or for the deadline of one that died"
 
 log = logging.getLogger(__name__)
 
@@ -55,7 +58,7 @@ class TermSource(Protocol):
         """Return the shard, the number and the remaining milliseconds of each term, in a lasting order."""
 
     def why_idle(self) -> Trouble:
-        """Return why there is no term."""
+        """Return why there is no term to work in."""
 
 
 class Wanted(msgspec.Struct, forbid_unknown_fields=True):
@@ -85,13 +88,16 @@ class TermsApi:
         deserted: The leases and sets that have had a caller, and have none now.
     """
 
-    def __init__(self, feed: Feed, clock: Clock, on_change: Callable[[str], None]) -> None:
+    def __init__(self, feed: Feed, *, clock: Clock, tasks: Tasks, on_change: Callable[[str], None]) -> None:
         self.deserted: set[str] = set()
         self._feed = feed
         self._clock = clock
+        self._tasks = tasks
         self._on_change = on_change
         self._started_ms = clock().boot_ms
         self._callers: dict[str, Callers] = {}
+        self._held_back: dict[str, tuple[LeaseDriver, int] | None] = {}
+        """The release of each permanent lock that waits for another caller. The machine has no timer for it."""
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._requests: set[asyncio.Event] = set()
         """For each unanswered request, the event that wakes it."""
@@ -111,7 +117,7 @@ class TermsApi:
         changed = asyncio.Event()
         self._requests.add(changed)
         try:
-            self._check_presence(source.name)
+            self._check(source.name)
             await self._hold(source, callers, wanted, changed)
             # The loop's clock stops while the host is suspended, so this is never more than the caller has waited.
             waited_ms = int((loop.time() - began_s) * 1_000)
@@ -123,24 +129,26 @@ class TermsApi:
             wait_ms = callers.answer(wanted.caller, terms, self._now_ms())
         finally:
             self._requests.remove(changed)
-            self._check_presence(source.name)
-        cause, reason = ("", "") if terms else source.why_idle()
+            self._check(source.name)
+        cause, reason = ("", "") if any(one.remaining_ms for one in terms) else source.why_idle()
         content = {"lease": source.name, "count": source.count, "terms": terms, "reason": reason, "cause": cause}
         return json_response(200, content | {"waited_ms": waited_ms, "wait_ms": wait_ms})
 
     def hold_back_release(self, name: str, driver: LeaseDriver, *, caller: str, shard: int, term: int) -> bool:
-        """Step down instead of releasing if another caller may still work in the term, and return whether that is so.
+        """Step down instead of releasing if another caller may still work in the term. Return whether one may."""
+        callers = self._callers.setdefault(name, Callers())
+        callers.release(caller, shard=shard, term=term, now_ms=self._now_ms())
+        is_held_back = driver.current_term == term and self._now_ms() < self._free_at_ms(name, driver, shard, term)
+        if is_held_back:
+            driver.step_down("", SHARED)
+        if driver.current_term == term and driver.is_permanent:
+            self._held_back[name] = (driver, term) if is_held_back else None
+        self._check(name)
+        return is_held_back
 
-        The callers of the sidecar's previous process are unknown, so they all count until their last deadline.
-        """
-        now_ms = self._now_ms()
-        is_last = self._callers.setdefault(name, Callers()).release(caller, shard=shard, term=term, now_ms=now_ms)
-        self._check_presence(name)
-        is_new = now_ms >= driver.inherited_until_ms(permanent_until_ms=self._started_ms + PERMANENT_MS)
-        if driver.current_term != term or (is_last and is_new):
-            return False
-        driver.step_down("", SHARED)
-        return True
+    def has_crashed(self, name: str) -> bool:
+        """Return whether the callers of a deserted lease or set have gone without a release."""
+        return self._callers[name].has_unreleased_work
 
     def close(self) -> None:
         """Hold no more requests, because the sidecar waits for its answers before it exits."""
@@ -169,14 +177,28 @@ class TermsApi:
     def _now_ms(self) -> float:
         return self._clock().boot_ms
 
-    def _check_presence(self, name: str) -> None:
-        """Report that the last caller has gone or a new one has come, and set the timer for the next check."""
+    def _free_at_ms(self, name: str, driver: LeaseDriver, shard: int, term: int) -> float:
+        """The callers of the sidecar's previous process are unknown, so they all count until their last deadline."""
+        inherited_ms = driver.inherited_until_ms(permanent_until_ms=self._started_ms + PERMANENT_MS)
+        return max(inherited_ms, self._callers[name].working_until_ms(shard=shard, term=term))
+
+    def _check(self, name: str) -> None:
+        """Act on the callers that have come or gone, and set the timer for the next check."""
         if (timer := self._timers.pop(name, None)) is not None:
             timer.cancel()
-        left_ms = self._callers[name].gone_at_ms() - self._now_ms()
-        if 0 < left_ms < math.inf:
-            self._timers[name] = asyncio.get_running_loop().call_later(left_ms / 1_000, self._check_presence, name)
-        is_deserted = left_ms <= 0
+        now_ms, gone_at_ms = self._now_ms(), self._callers[name].gone_at_ms()
+        times_ms = [gone_at_ms]
+        if held_back := self._held_back.get(name):
+            driver, term = held_back
+            times_ms.append(self._free_at_ms(name, driver, 0, term))
+            if now_ms >= times_ms[-1]:
+                self._held_back[name] = None
+                self._tasks.start(_release(driver, term))
+        if coming := [at_ms for at_ms in times_ms if now_ms < at_ms < math.inf]:
+            self._timers[name] = asyncio.get_running_loop().call_later((min(coming) - now_ms) / 1e3, self._check, name)
+        self._report(name, is_deserted=now_ms >= gone_at_ms)
+
+    def _report(self, name: str, *, is_deserted: bool) -> None:
         if is_deserted == (name in self.deserted):
             return
         self.deserted ^= {name}
@@ -191,3 +213,7 @@ def _terms(source: TermSource) -> list[Term]:
         Term(shard, term, PERMANENT_MS if math.isinf(remaining_ms) else int(remaining_ms))
         for shard, term, remaining_ms in source.terms()
     ]
+
+
+async def _release(driver: LeaseDriver, term: int) -> None:
+    await driver.release(number=term)

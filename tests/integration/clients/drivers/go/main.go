@@ -31,6 +31,7 @@ var scenario struct {
 	Keys       []string `json:"keys"`
 	Count      int      `json:"count"`
 	Gate       string   `json:"gate"`
+	Inner      string   `json:"inner"`
 	Ignores    bool     `json:"ignores"`
 	Fails      bool     `json:"fails"`
 	NeedMs     *int64   `json:"need_ms"`
@@ -75,6 +76,13 @@ func runWork(ctx context.Context, run *leaderlease.Run) error {
 		}
 		emit("checked", fields{"passed_at_ms": passedAtMs})
 	}
+	if scenario.Inner != "" {
+		_ = leaderlease.WithLock(ctx, scenario.Inner, wait)
+	}
+	return wait(ctx, run.Lease)
+}
+
+func wait(ctx context.Context, run *leaderlease.Lease) error {
 	for done := ctx.Done(); !exists(scenario.Gate); {
 		select {
 		case <-done:
@@ -98,9 +106,9 @@ func exists(path string) bool {
 }
 
 func call(ctx context.Context) (any, error) {
-	var wait []leaderlease.LockOption
+	var limit []leaderlease.LockOption
 	if scenario.WaitMs != nil {
-		wait = append(wait, leaderlease.Wait(milliseconds(*scenario.WaitMs)))
+		limit = append(limit, leaderlease.Wait(milliseconds(*scenario.WaitMs)))
 	}
 	switch scenario.Use {
 	case "leader":
@@ -108,9 +116,9 @@ func call(ctx context.Context) (any, error) {
 	case "shards":
 		return nil, leaderlease.EachShard(ctx, scenario.Name, work)
 	case "lock":
-		return nil, leaderlease.WithLock(ctx, scenario.Name, work, wait...)
+		return nil, leaderlease.WithLock(ctx, scenario.Name, work, limit...)
 	case "slot":
-		return nil, leaderlease.WithSlot(ctx, scenario.Name, scenario.Limit, work, wait...)
+		return nil, leaderlease.WithSlot(ctx, scenario.Name, scenario.Limit, work, limit...)
 	case "job":
 		return nil, leaderlease.Every(ctx, scenario.Schedule, scenario.Name, runWork, jobOptions()...)
 	case "who":

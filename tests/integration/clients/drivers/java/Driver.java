@@ -27,6 +27,7 @@ record Scenario(
         List<String> keys,
         int count,
         String gate,
+        String inner,
         boolean ignores,
         boolean fails,
         Long needMs) {}
@@ -37,6 +38,7 @@ static final Gson JSON = new GsonBuilder()
         .create();
 
 Scenario scenario;
+LeaderLease client;
 
 static double nowMs() {
     return ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now()) / 1000.0;
@@ -49,7 +51,7 @@ static void emit(String event, Map<String, Object> content) {
     IO.print(JSON.toJson(line) + "\n");
 }
 
-Void work(Lease lease) throws IOException {
+Void work(Lease lease) throws IOException, InterruptedException {
     Map<String, Object> which = Map.of("term", lease.term(), "shard", lease.shard());
     var start = new HashMap<>(which);
     start.putAll(Map.of("count", lease.shardCount(), "slot", lease.slot()));
@@ -62,24 +64,35 @@ Void work(Lease lease) throws IOException {
             checkUntilItFails(lease);
             return null;
         }
-        while (!Files.exists(Path.of(scenario.gate()))) {
+        if (scenario.inner() != null) {
             try {
-                Thread.sleep(POLL_MS);
-            } catch (InterruptedException _) {
-                long leftMs = lease.remaining().toMillis();
-                emit("cancelled", Map.of("term", lease.term(), "shard", lease.shard(), "left_ms", leftMs));
-                if (!scenario.ignores()) {
-                    return null;
-                }
+                client.withLock(scenario.inner(), this::await);
+            } catch (LeaseLostException _) {
+                // The outer lease must end the work.
             }
         }
-        if (scenario.fails()) {
-            throw new IOException("the scenario's failure");
-        }
-        return null;
+        return await(lease);
     } finally {
         emit("end", which);
     }
+}
+
+Void await(Lease lease) throws IOException {
+    while (!Files.exists(Path.of(scenario.gate()))) {
+        try {
+            Thread.sleep(POLL_MS);
+        } catch (InterruptedException _) {
+            long leftMs = lease.remaining().toMillis();
+            emit("cancelled", Map.of("term", lease.term(), "shard", lease.shard(), "left_ms", leftMs));
+            if (!scenario.ignores()) {
+                return null;
+            }
+        }
+    }
+    if (scenario.fails()) {
+        throw new IOException("the scenario's failure");
+    }
+    return null;
 }
 
 void checkUntilItFails(Lease lease) {
@@ -94,17 +107,14 @@ void checkUntilItFails(Lease lease) {
     }
 }
 
-Object call(LeaderLease client) throws Exception {
+Object call() throws Exception {
     var name = scenario.name();
-    var wait = scenario.waitMs() == null ? null : Duration.ofMillis(scenario.waitMs());
+    var wait = scenario.waitMs() == null ? ChronoUnit.FOREVER.getDuration() : Duration.ofMillis(scenario.waitMs());
     return switch (scenario.use()) {
         case "leader" -> client.whileLeader(name, this::work).get();
         case "shards" -> client.eachShard(name, this::work).get();
-        case "lock" -> wait == null ? client.withLock(name, this::work) : client.withLock(name, wait, this::work);
-        case "slot" ->
-            wait == null
-                    ? client.withSlot(name, scenario.limit(), this::work)
-                    : client.withSlot(name, scenario.limit(), wait, this::work);
+        case "lock" -> client.callWithLock(name, wait, this::work);
+        case "slot" -> client.callWithSlot(name, scenario.limit(), wait, this::work);
         case "job" -> client.every(job(), this::work).get();
         case "who" -> client.leader(name).orElse("");
         default ->
@@ -153,13 +163,13 @@ void main(String[] arguments) {
     logger.addHandler(new LogEvents());
     var returned = new CompletableFuture<Void>();
     try {
-        var client = new LeaderLease();
+        client = new LeaderLease();
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
             client.close();
             returned.join();
             Runtime.getRuntime().halt(0); // After SIGTERM, the exit code would be 143.
         }));
-        var value = call(client);
+        var value = call();
         emit("returned", value == null ? Map.of() : Map.of("value", value));
     } catch (Exception thrown) {
         var error = thrown instanceof ExecutionException ? thrown.getCause() : thrown;

@@ -14,22 +14,28 @@ const emit = (event, content) => writeSync(1, `${JSON.stringify({ event, at_ms: 
 const log = (level) => (text) => emit("log", { level, text });
 const options = { signal: shutdown.signal, logger: { info: log("info"), warn: log("warn"), error: log("error") } };
 
-async function work({ term, shard = 0, shardCount, slot, tick, attempt, signal, check, remainingMs }) {
+async function work(lease) {
+  const { term, shard = 0, shardCount, slot, tick, attempt, signal, check } = lease;
   emit("start", { term, shard, count: shardCount, slot, tick: tick && tick / 1000, attempt });
   try {
     if (scenario.need_ms !== undefined) checkUntilItFails(check);
-    for (let isCancelled = false; !existsSync(scenario.gate);) {
-      if (signal.aborted && !isCancelled) {
-        isCancelled = true;
-        emit("cancelled", { term, shard, left_ms: remainingMs() });
-        if (!scenario.ignores) return;
-      }
-      await sleep(POLL_MS, null, isCancelled ? {} : { signal }).catch(() => {});
-    }
-    if (scenario.fails) throw failure;
+    if (scenario.inner) await leaderlease.withLock(scenario.inner, wait, { ...options, signal }).catch(() => {});
+    await wait(lease);
   } finally {
     emit("end", { term, shard });
   }
+}
+
+async function wait({ term, shard = 0, signal, remainingMs }) {
+  for (let isCancelled = false; !existsSync(scenario.gate);) {
+    if (signal.aborted && !isCancelled) {
+      isCancelled = true;
+      emit("cancelled", { term, shard, left_ms: remainingMs() });
+      if (!scenario.ignores) return;
+    }
+    await sleep(POLL_MS, null, isCancelled ? {} : { signal }).catch(() => {});
+  }
+  if (scenario.fails) throw failure;
 }
 
 function checkUntilItFails(check) {

@@ -23,8 +23,14 @@ final class Answer {
     int attempt;
     int slot;
     int count;
+    Boolean released;
+    Boolean recorded;
     List<Term> terms;
     transient long askedAtNanos;
+
+    boolean isFromSidecar() {
+        return error != null || lease != null || remainingMs + sleepMs > 0 || released != null || recorded != null;
+    }
 
     /** Counts from before the request, so a slow answer cannot move it. */
     long deadlineNanos(long remainingMs) {

@@ -1,6 +1,7 @@
 package dev.leaderlease;
 
 import static java.lang.System.Logger.Level.DEBUG;
+import static java.lang.System.Logger.Level.ERROR;
 import static java.lang.System.Logger.Level.INFO;
 import static java.lang.System.Logger.Level.WARNING;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
@@ -78,7 +79,7 @@ final class Follower implements Callable<Void> {
                     boolean isWanted = apply(listed);
                     retries.succeeded();
                     waitMs = listed.waitMs;
-                    if (!listed.terms.isEmpty()) {
+                    if (listed.reason.isEmpty()) {
                         explained.clear();
                     } else if (isWanted && explained.add(listed.cause)) {
                         Sidecar.LOG.log(INFO, listed.lease + ": standing by: " + listed.reason);
@@ -144,16 +145,19 @@ final class Follower implements Callable<Void> {
         lease.end();
         boolean isOwn =
                 error != null && !(error instanceof InterruptedException || error instanceof LeaseLostException);
-        if (why != null && isOwn) {
-            Sidecar.LOG.log(WARNING, title(name, lease) + ": the work has failed after its interrupt", error);
-        } else if (why != null && !why.equals(STEP_DOWN) && !why.equals(SHUTDOWN)) {
+        if (why == null && error == null) {
+            Sidecar.LOG.log(WARNING, title(name, lease) + ": the work has returned, so its call competes no more");
+        } else if (why == null || isOwn) {
+            // The call goes on. Nobody may read its Future, and one outage would then retire all replicas in turn.
+            Sidecar.LOG.log(ERROR, title(name, lease) + ": the work has failed", error);
+        } else if (!why.equals(STEP_DOWN) && !why.equals(SHUTDOWN)) {
             Sidecar.LOG.log(WARNING, title(name, lease) + ": the work had to stop: " + why);
         }
         synchronized (this) {
             working.remove(lease.shard());
             release(name, lease.shard(), lease.term());
-            if (why == null) {
-                finish(error);
+            if (why == null && error == null) {
+                finish(null);
             }
         }
     }

@@ -51,7 +51,14 @@ public final class LeaderLease implements AutoCloseable {
 
     /** Work under a lock or a slot. */
     @FunctionalInterface
-    public interface LockedWork<T, E extends Exception> {
+    public interface LockedWork<E extends Exception> {
+        /** Does the work, and ends soon after an interrupt. */
+        void run(Lease lease) throws E, InterruptedException;
+    }
+
+    /** The same with a result. */
+    @FunctionalInterface
+    public interface LockedCall<T, E extends Exception> {
         /** Does the work, and ends soon after an interrupt. */
         T run(Lease lease) throws E, InterruptedException;
     }
@@ -68,10 +75,11 @@ public final class LeaderLease implements AutoCloseable {
     }
 
     /**
-     * Runs the work in a new thread in each term in which this pod leads.
+     * Runs the work in a new thread in each term in which this pod leads. An exception is logged, and ends only that
+     * term.
      *
-     * @return the call, which runs in the background until it is cancelled or this instance is closed. If the work ends
-     *     without an interrupt, the call releases the lease, and ends with the work's result.
+     * @return the call, which runs in the background until it is cancelled, this instance is closed, or the work
+     *     returns without an interrupt
      */
     public Future<Void> whileLeader(Work<Lease> work) {
         return whileLeader("", work);
@@ -85,7 +93,7 @@ public final class LeaderLease implements AutoCloseable {
 
     /**
      * Runs the work in a new thread for each shard of the set that this pod owns, and again in each new term. The call
-     * ends like that of {@link #whileLeader(Work)}: if one work ends without an interrupt, all are interrupted.
+     * ends like that of {@link #whileLeader(Work)}: if one work returns without an interrupt, all are interrupted.
      */
     public Future<Void> eachShard(String name, Work<Lease> work) {
         return start(name, new Follower(sidecar, Map.of("shards", name), name, requireNonNull(work)));
@@ -116,13 +124,13 @@ public final class LeaderLease implements AutoCloseable {
     }
 
     /**
-     * Waits for a key such as "jobs/report-42", runs the work in this thread, releases the key, and returns the work's
-     * result. Locks are not reentrant.
+     * Waits for a key such as "jobs/report-42", runs the work in this thread, and releases the key. Locks are not
+     * reentrant.
      *
      * @throws LeaseLostException if the lock has ended before the work. The interrupt for that is cleared.
      */
-    public <T, E extends Exception> T withLock(String name, LockedWork<T, E> work) throws E, InterruptedException {
-        return withLock(name, NO_LIMIT, work);
+    public <E extends Exception> void withLock(String name, LockedWork<E> work) throws E, InterruptedException {
+        withLock(name, NO_LIMIT, work);
     }
 
     /**
@@ -130,32 +138,45 @@ public final class LeaderLease implements AutoCloseable {
      *
      * @throws LockedException if somebody else still holds the key after that time
      */
-    public <T, E extends Exception> T withLock(String name, Duration wait, LockedWork<T, E> work)
+    public <E extends Exception> void withLock(String name, Duration wait, LockedWork<E> work)
+            throws E, InterruptedException {
+        callWithLock(name, wait, withoutResult(work));
+    }
+
+    /** Like {@link #withLock(String, Duration, LockedWork)}, and returns the work's result. */
+    public <T, E extends Exception> T callWithLock(String name, Duration wait, LockedCall<T, E> work)
             throws E, InterruptedException {
         return withGrant(name, Map.of("name", name), wait, work);
     }
 
     /** Like a lock, but lets up to {@code limit} callers work at a time. The name is a set of keys, or one key. */
-    public <T, E extends Exception> T withSlot(String name, int limit, LockedWork<T, E> work)
+    public <E extends Exception> void withSlot(String name, int limit, LockedWork<E> work)
             throws E, InterruptedException {
-        return withSlot(name, limit, NO_LIMIT, work);
+        withSlot(name, limit, NO_LIMIT, work);
     }
 
     /** Like {@link #withSlot(String, int, LockedWork)}, with a limit for the wait. */
-    public <T, E extends Exception> T withSlot(String name, int limit, Duration wait, LockedWork<T, E> work)
+    public <E extends Exception> void withSlot(String name, int limit, Duration wait, LockedWork<E> work)
+            throws E, InterruptedException {
+        callWithSlot(name, limit, wait, withoutResult(work));
+    }
+
+    /** Like {@link #withSlot(String, int, Duration, LockedWork)}, and returns the work's result. */
+    public <T, E extends Exception> T callWithSlot(String name, int limit, Duration wait, LockedCall<T, E> work)
             throws E, InterruptedException {
         return withGrant(name, Map.of("name", name, "limit", limit), wait, work);
     }
 
     /**
      * Runs the work at each tick of a job, in one of the processes that have it. An exception of the work is logged,
-     * and is the result of its tick. If the work was interrupted, another process takes the tick over.
+     * and is the result of its tick. If the work was interrupted, or fails during a shutdown, another process takes the
+     * tick over.
      *
      * @return the call, which runs in the background until it is cancelled or this instance is closed
      */
     public synchronized Future<Void> every(Job job, Work<Run> work) {
         longestGrace = job.grace.compareTo(longestGrace) > 0 ? job.grace : longestGrace;
-        return start(job.name, new Scheduler(sidecar, job, requireNonNull(work)));
+        return start(job.name, new Scheduler(sidecar, job, requireNonNull(work), this::isClosed));
     }
 
     /**
@@ -184,11 +205,24 @@ public final class LeaderLease implements AutoCloseable {
         }
     }
 
+    private static <E extends Exception> LockedCall<Void, E> withoutResult(LockedWork<E> work) {
+        requireNonNull(work);
+        return lease -> {
+            work.run(lease);
+            return null;
+        };
+    }
+
     private <T, E extends Exception> T withGrant(
-            String name, Map<String, Object> wanted, Duration wait, LockedWork<T, E> work)
+            String name, Map<String, Object> wanted, Duration wait, LockedCall<T, E> work)
             throws E, InterruptedException {
         requireNonNull(work);
-        boolean isOutermost = enter(Thread.currentThread());
+        if (Lease.CURRENT.get() != null) { // The enclosing call decides when a shutdown ends this work.
+            try (var lock = Lock.acquire(sidecar, name, wanted, wait)) {
+                return lock.run(work);
+            }
+        }
+        enter(Thread.currentThread());
         try (var lock = Lock.acquire(sidecar, name, wanted, wait)) {
             try {
                 track(lock);
@@ -197,15 +231,18 @@ public final class LeaderLease implements AutoCloseable {
                 forget(lock);
             }
         } finally {
-            if (isOutermost) {
-                leave();
-            }
+            leave();
         }
     }
 
     /** Starts a thread that keeps the JVM alive. An interrupt is its signal to shut down. */
     private synchronized Future<Void> start(String name, Callable<Void> call) {
         var task = new FutureTask<>(call) {
+            @Override
+            public boolean cancel(boolean mayInterruptIfRunning) {
+                return super.cancel(true); // Otherwise the call would go on.
+            }
+
             @Override
             protected void setException(Throwable error) {
                 Sidecar.LOG.log(ERROR, name + ": the call has ended", error); // Its Future may never be read.
@@ -224,11 +261,15 @@ public final class LeaderLease implements AutoCloseable {
         return task;
     }
 
-    private synchronized boolean enter(Thread thread) {
+    private synchronized void enter(Thread thread) {
         if (isClosed) {
             throw new IllegalStateException(CLOSED);
         }
-        return calls.add(thread);
+        calls.add(thread);
+    }
+
+    private synchronized boolean isClosed() {
+        return isClosed;
     }
 
     private synchronized void track(Lock lock) {

@@ -10,6 +10,10 @@ public sealed class Lease permits Run {
 
     static final String EXPIRED = "the sidecar has not extended it in time";
 
+    /** The lease under whose work the current thread runs. */
+    static final ThreadLocal<Lease> CURRENT = new ThreadLocal<>();
+
+    private final Lease enclosing = CURRENT.get();
     private final long term;
     private final int part;
     private final int shardCount;
@@ -67,7 +71,9 @@ public sealed class Lease permits Run {
     /** Returns why the work must stop, or null. */
     synchronized String whyEnded(Duration need) {
         var left = remaining();
-        if (left.isZero()) {
+        if (enclosing != null && enclosing.whyEnded(Duration.ZERO) != null) {
+            cancel(enclosing.whyCancelled());
+        } else if (left.isZero()) {
             cancel(EXPIRED);
         } else if (left.compareTo(need) <= 0) {
             cancel("an action needs %d ms, and only %d ms are left".formatted(need.toMillis(), left.toMillis()));
@@ -93,15 +99,17 @@ public sealed class Lease permits Run {
     }
 
     /** Calls the work in this thread, unless the lease has ended already. The lease's interrupt does not outlast it. */
-    <T, E extends Exception> T run(LeaderLease.LockedWork<T, E> work) throws E, InterruptedException {
+    <T, E extends Exception> T run(LeaderLease.LockedCall<T, E> work) throws E, InterruptedException {
         synchronized (this) {
             check(Duration.ZERO);
             worker = Thread.currentThread();
             watchDeadline();
         }
         try {
+            CURRENT.set(this);
             return work.run(this);
         } finally {
+            CURRENT.set(enclosing);
             synchronized (this) {
                 worker = null;
                 timer.cancel(false);
@@ -109,6 +117,13 @@ public sealed class Lease permits Run {
                     Thread.interrupted();
                 }
             }
+        }
+    }
+
+    /** Repeats the interrupt of the enclosing lease, because the work under this one may have taken it. */
+    void passOnInterrupt() {
+        if (enclosing != null && enclosing.whyCancelled() != null) {
+            Thread.currentThread().interrupt();
         }
     }
 

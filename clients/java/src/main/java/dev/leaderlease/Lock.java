@@ -1,5 +1,6 @@
 package dev.leaderlease;
 
+import static java.lang.System.Logger.Level.INFO;
 import static java.lang.System.Logger.Level.WARNING;
 
 import java.time.Duration;
@@ -14,6 +15,9 @@ final class Lock implements AutoCloseable {
 
     /** How much longer than its wait a request for a lock can take. */
     private static final Duration QUORUM_TIMEOUT = Duration.ofSeconds(15);
+
+    /** After this time, a wait is logged. */
+    private static final Duration QUIET_WAIT = Duration.ofSeconds(5);
 
     private static final int REFRESHES_PER_LEASE = 4;
     private static final long SHORTEST_REFRESH_MS = 50;
@@ -35,6 +39,17 @@ final class Lock implements AutoCloseable {
 
     static Lock acquire(Sidecar sidecar, String name, Map<String, Object> wanted, Duration wait)
             throws InterruptedException {
+        var timer = Threads.after(
+                QUIET_WAIT, () -> Sidecar.LOG.log(INFO, name + ": still waiting; locks are not reentrant"));
+        try {
+            return ask(sidecar, name, wanted, wait);
+        } finally {
+            timer.cancel(false);
+        }
+    }
+
+    private static Lock ask(Sidecar sidecar, String name, Map<String, Object> wanted, Duration wait)
+            throws InterruptedException {
         var retries = new Retries(name);
         var body = new HashMap<>(wanted);
         long began = System.nanoTime();
@@ -53,12 +68,14 @@ final class Lock implements AutoCloseable {
                         || !wait.minusNanos(System.nanoTime() - began).isPositive()) {
                     throw error;
                 }
-                retries.failed(error, Duration.ofMillis(partMs));
+                if (!(error instanceof LockedException)) { // Otherwise the sidecar has waited already.
+                    retries.failed(error, Duration.ofMillis(partMs));
+                }
             }
         }
     }
 
-    <T, E extends Exception> T run(LeaderLease.LockedWork<T, E> work) throws E, InterruptedException {
+    <T, E extends Exception> T run(LeaderLease.LockedCall<T, E> work) throws E, InterruptedException {
         T result;
         try {
             result = lease.run(work);
@@ -109,6 +126,7 @@ final class Lock implements AutoCloseable {
     public void close() {
         stopRefreshing();
         lease.end();
+        lease.passOnInterrupt();
         try {
             sidecar.postAnyway(path + "/release", Map.of(), Sidecar.ANSWER_TIMEOUT);
         } catch (SidecarException error) {

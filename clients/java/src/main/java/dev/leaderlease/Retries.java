@@ -24,9 +24,7 @@ final class Retries {
         }
         status = error.status();
         pauseMs = Math.clamp(Math.min(2 * pauseMs, longest.toMillis()), FIRST_PAUSE_MS, LONGEST_PAUSE.toMillis());
-        if (!(error instanceof LockedException)) { // The sidecar has waited already.
-            Thread.sleep(ThreadLocalRandom.current().nextLong(pauseMs / 2, pauseMs));
-        }
+        Thread.sleep(ThreadLocalRandom.current().nextLong(pauseMs / 2, pauseMs));
     }
 
     void succeeded() {

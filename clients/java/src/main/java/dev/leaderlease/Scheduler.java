@@ -10,6 +10,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
+import java.util.function.BooleanSupplier;
 
 /** Runs one scheduled job until its thread is interrupted. The sidecar decides about the ticks. */
 final class Scheduler implements Callable<Void> {
@@ -24,8 +25,11 @@ final class Scheduler implements Callable<Void> {
     private final Sidecar sidecar;
     private final Job job;
     private final LeaderLease.Work<Run> work;
+    private final BooleanSupplier isClosed;
+    private volatile boolean isStopping;
 
-    Scheduler(Sidecar sidecar, Job job, LeaderLease.Work<Run> work) {
+    Scheduler(Sidecar sidecar, Job job, LeaderLease.Work<Run> work, BooleanSupplier isClosed) {
+        this.isClosed = isClosed;
         this.sidecar = sidecar;
         this.job = job;
         this.work = work;
@@ -74,6 +78,7 @@ final class Scheduler implements Callable<Void> {
         try {
             ended.get();
         } catch (InterruptedException interrupt) {
+            isStopping = true;
             var timer =
                     Threads.after(job.grace, () -> run.cancel("its call is shutting down, and the grace has passed"));
             ended.join();
@@ -93,6 +98,9 @@ final class Scheduler implements Callable<Void> {
                 });
                 attempt.end(null);
             } catch (Exception | Error error) {
+                if (isStopping || isClosed.getAsBoolean()) {
+                    run.cancel("it has failed during a shutdown, which may be the cause: " + error);
+                }
                 attempt.end(error);
             }
             if (timer != null) {

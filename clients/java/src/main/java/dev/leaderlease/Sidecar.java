@@ -90,6 +90,9 @@ final class Sidecar {
         long askedAtNanos = System.nanoTime();
         var response = client.send(request, BodyHandlers.ofString());
         var answer = JSON.fromJson(response.body(), Answer.class);
+        if (!answer.isFromSidecar()) {
+            answer.error = "the server at " + address + " is not a sidecar; check LEADERLEASE_URL";
+        }
         if (answer.error != null) {
             throw response.statusCode() == LockedException.STATUS
                     ? new LockedException(answer.error)

@@ -18,6 +18,6 @@ public sealed class SidecarException extends RuntimeException permits LockedExce
 
     /** Whether the same request can only fail again. */
     boolean isFinal() {
-        return status >= 400 && status < 500 && status != 408 && status != LockedException.STATUS && status != 429;
+        return status != 0 && status < 500 && status != 408 && status != LockedException.STATUS && status != 429;
     }
 }
