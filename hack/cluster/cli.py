@@ -41,7 +41,7 @@ def _parser() -> argparse.ArgumentParser:
     build.add_argument("tag")
     build.add_argument("--target")
     build.add_argument("-f", "--dockerfile", type=Path)
-    actions.add_parser("samples", help="load the images of three sample programs into every node")
+    actions.add_parser("samples", help="load the images of the sample programs into every node")
     node = actions.add_parser("node", help="cut or restore the power or the cable of a node")
     node.add_argument("fault", choices=("kill", "start", "partition", "heal"))
     node.add_argument("name")
