@@ -107,6 +107,14 @@ def images(cluster: None) -> None:
 
 
 @pytest.fixture(scope="session")
+def samples(cluster: None) -> None:
+    """Load the images of the sample programs."""
+    with once("samples") as is_first:
+        if is_first:
+            kube.fault("samples")
+
+
+@pytest.fixture(scope="session")
 def installed(images: None) -> None:
     """Install the chart for all scenarios."""
     with once("installation") as is_first:

@@ -4,17 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from e2e.harness import kube
 from e2e.harness.singletons import Singletons, watched
-from e2e.harness.turns import once
-
-
-@pytest.fixture(scope="session")
-def samples(cluster: None) -> None:
-    """Load the images of the sample programs."""
-    with once("samples") as is_first:
-        if is_first:
-            kube.fault("samples")
 
 
 @pytest.fixture
