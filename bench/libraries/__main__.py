@@ -98,6 +98,7 @@ def rest(commands: Commands, client: blocking.Client, sidecars: Sidecars, stack:
                     processes[language] = start(running, commands[language], sidecar, "shards", name)
                     for _ in range(count):
                         until_start([processes[language]])
+            processes["JVM without a call"] = start(running, commands["java"], sidecar, "idle", "")
             time.sleep(SETTLE_S)
             runs = [millicores(processes, RUN_S) for _ in range(RUNS)]
             if select.select([processes[language].stdout for language in commands], [], [], 0)[0]:

@@ -27,6 +27,7 @@ void main(String[] arguments) throws Exception {
     try (var client = new LeaderLease()) {
         switch (arguments[0]) {
             case "leader" -> client.whileLeader(this::work).get();
+            case "idle" -> Thread.sleep(Long.MAX_VALUE);
             case "shards" -> client.eachShard(name, this::work).get();
             default -> {
                 for (int done = 0; done < Integer.parseInt(arguments[2]); done++) {

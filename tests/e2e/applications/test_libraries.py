@@ -1,4 +1,4 @@
-"""Programs with the Go library, deployed as docs/libraries.md says: one label, no annotation, no port and no probe.
+"""Programs with the Go library, deployed with the label of docs/libraries.md alone: no annotation, port or probe.
 
 They are judged by their own logs.
 """
@@ -188,7 +188,7 @@ def callers(samples: None, space: str) -> Iterator[Callers]:
 @pytest.fixture
 def billing(callers: Callers) -> Callers:
     """Run billing.go in three pods, with the manual's label for a lease, a set of keys and a set of shards."""
-    assert f"`leaderlease.dev/inject: {LABEL}`" in (DOCS / "libraries.md").read_text()
+    assert f"leaderlease.dev/inject: {LABEL}}}" in (DOCS / "libraries.md").read_text()
     specs = [DURATION, KEYS, DURATION | {"shards": SHARDS}]
     callers.deploy({"app": BILLING}, 3, **dict(zip(LABEL.split("."), specs, strict=True)))
     callers.wait_for_shares(set(callers.pods()))

@@ -102,8 +102,8 @@ FAULTS = {
     ),
     "requests use the proxy of Java": Fault(
         f"{JAVA}/Sidecar.java",
-        ".proxy(HttpClient.Builder.NO_PROXY)",
-        "",
+        "openConnection(Proxy.NO_PROXY)",
+        "openConnection()",
         leaders.test_step_down_and_shutdown_cancel_the_work_and_release_after_it,
     ),
     "timeout ends with the headers": Fault(

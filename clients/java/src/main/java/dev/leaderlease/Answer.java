@@ -26,6 +26,7 @@ final class Answer {
     Boolean released;
     Boolean recorded;
     List<Term> terms;
+    transient int status;
     transient long askedAtNanos;
 
     boolean isFromSidecar() {

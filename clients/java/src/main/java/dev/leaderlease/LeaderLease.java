@@ -198,9 +198,7 @@ public final class LeaderLease implements AutoCloseable {
         } catch (InterruptedException _) {
             Thread.currentThread().interrupt();
         }
-        if (calls.isEmpty()) {
-            sidecar.close();
-        } else {
+        if (!calls.isEmpty()) {
             Sidecar.LOG.log(WARNING, "closing although some work has not returned; its leases are not released");
         }
     }

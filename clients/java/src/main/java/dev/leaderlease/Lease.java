@@ -87,6 +87,10 @@ public sealed class Lease permits Run {
 
     synchronized void extend(long sidecarDeadlineNanos) {
         deadlineNanos += Math.max(0, sidecarDeadlineNanos - MARGIN.toNanos() - deadlineNanos);
+        if (worker != null) {
+            timer.cancel(false);
+            watchDeadline();
+        }
     }
 
     synchronized void cancel(String why) {
@@ -127,14 +131,8 @@ public sealed class Lease permits Run {
         }
     }
 
-    private synchronized void watchDeadline() {
-        if (worker != null) {
-            timer = Threads.after(remaining(), () -> {
-                if (whyEnded(Duration.ZERO) == null) {
-                    watchDeadline();
-                }
-            });
-        }
+    private void watchDeadline() {
+        timer = Threads.after(remaining(), () -> whyEnded(Duration.ZERO));
     }
 
     synchronized void end() {

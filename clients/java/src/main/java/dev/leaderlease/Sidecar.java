@@ -1,23 +1,26 @@
 package dev.leaderlease;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import com.google.gson.FieldNamingPolicy;
 import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
 import java.io.IOException;
+import java.io.InputStreamReader;
+import java.net.HttpURLConnection;
+import java.net.Proxy;
 import java.net.URI;
-import java.net.http.HttpClient;
-import java.net.http.HttpRequest;
-import java.net.http.HttpRequest.BodyPublishers;
-import java.net.http.HttpResponse.BodyHandlers;
 import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeoutException;
 
-/** Sends requests to the sidecar. Each timeout covers the body, which that of {@link HttpRequest} does not. */
+/**
+ * Sends requests to the sidecar. It does not use HttpClient, which needs several times the CPU time for requests as rare
+ * as these, and whose timeout does not cover the body either.
+ */
 final class Sidecar {
     static final System.Logger LOG = System.getLogger("dev.leaderlease");
 
@@ -29,97 +32,109 @@ final class Sidecar {
             .create();
 
     private final String address;
-    private final HttpClient client;
 
     Sidecar(String field, String address) {
-        if (!address.matches("http://[\\w.:\\[\\]-]+/?") || URI.create(address).getHost() == null) {
+        if (!address.matches("http://[\\w.:\\[\\]-]+/?")) {
             throw new IllegalArgumentException(
                     "%s: invalid value '%s': must be a URL such as http://127.0.0.1:4040".formatted(field, address));
         }
         this.address = address.replaceFirst("/$", "");
-        this.client = HttpClient.newBuilder()
-                .proxy(HttpClient.Builder.NO_PROXY)
-                .version(HttpClient.Version.HTTP_1_1)
-                .executor(Threads.POOL)
-                .build();
     }
 
     Answer get(String path) throws InterruptedException {
-        return await(start(HttpRequest.newBuilder(URI.create(address + path))), ANSWER_TIMEOUT);
+        try (var request = new Request(path, null, ANSWER_TIMEOUT)) {
+            return request.await();
+        }
     }
 
     Answer post(String path, Map<String, Object> body, Duration timeout) throws InterruptedException {
-        return await(startPost(path, body), timeout);
+        try (var request = new Request(path, body, timeout)) {
+            return request.await();
+        }
     }
 
     /** Like {@link #post}, but keeps an interrupt for later. */
     Answer postAnyway(String path, Map<String, Object> body, Duration timeout) {
-        var answer = startPost(path, body);
-        long until = System.nanoTime() + timeout.toNanos();
         boolean wasInterrupted = false;
-        try {
+        try (var request = new Request(path, body, timeout)) {
             while (true) {
                 try {
-                    return result(answer, Duration.ofNanos(until - System.nanoTime()));
+                    return request.await();
                 } catch (InterruptedException _) {
                     wasInterrupted = true;
                 }
             }
         } finally {
-            answer.cancel(true);
             if (wasInterrupted) {
                 Thread.currentThread().interrupt();
             }
         }
     }
 
-    void close() {
-        client.shutdownNow();
-    }
+    /** Runs in the pool, so that the caller can be interrupted, and one timeout covers all steps. */
+    private final class Request implements AutoCloseable {
+        private final long askedAtNanos = System.nanoTime();
+        private final Duration timeout;
+        private final Future<Answer> answer;
+        private volatile HttpURLConnection connected;
 
-    private Future<Answer> startPost(String path, Map<String, Object> body) {
-        return start(
-                HttpRequest.newBuilder(URI.create(address + path)).POST(BodyPublishers.ofString(JSON.toJson(body))));
-    }
-
-    private Future<Answer> start(HttpRequest.Builder request) {
-        return Threads.POOL.submit(() -> send(request.build())); // sendAsync would need the common pool.
-    }
-
-    private Answer send(HttpRequest request) throws IOException, InterruptedException {
-        long askedAtNanos = System.nanoTime();
-        var response = client.send(request, BodyHandlers.ofString());
-        var answer = JSON.fromJson(response.body(), Answer.class);
-        if (!answer.isFromSidecar()) {
-            answer.error = "the server at " + address + " is not a sidecar; check LEADERLEASE_URL";
+        Request(String path, Map<String, Object> body, Duration timeout) {
+            var content = body == null ? null : JSON.toJson(body).getBytes(UTF_8);
+            this.timeout = timeout;
+            this.answer = Threads.POOL.submit(() -> send(path, content));
         }
-        if (answer.error != null) {
-            throw response.statusCode() == LockedException.STATUS
-                    ? new LockedException(answer.error)
-                    : new SidecarException(answer.error, response.statusCode(), null);
-        }
-        answer.askedAtNanos = askedAtNanos;
-        return answer;
-    }
 
-    private Answer await(Future<Answer> answer, Duration timeout) throws InterruptedException {
-        try {
-            return result(answer, timeout);
-        } finally {
-            answer.cancel(true); // closes the connection, which withdraws the request
-        }
-    }
-
-    private Answer result(Future<Answer> answer, Duration timeout) throws InterruptedException {
-        try {
-            return answer.get(timeout.toNanos(), NANOSECONDS);
-        } catch (ExecutionException | TimeoutException error) {
-            var cause = error instanceof ExecutionException ? error.getCause() : error;
-            if (cause instanceof SidecarException refusal) {
-                refusal.fillInStackTrace(); // That of the pool's thread does not show the caller.
-                throw refusal;
+        private Answer send(String path, byte[] content) throws IOException, InterruptedException {
+            var connection =
+                    (HttpURLConnection) URI.create(address + path).toURL().openConnection(Proxy.NO_PROXY);
+            int timeoutMs = (int) Math.max(1, timeout.toMillis());
+            connection.setConnectTimeout(timeoutMs);
+            connection.setReadTimeout(timeoutMs);
+            connection.setInstanceFollowRedirects(false);
+            connection.setDoOutput(content != null);
+            connection.connect();
+            connected = connection;
+            if (Thread.interrupted()) {
+                connection.disconnect();
+                throw new InterruptedException();
             }
-            throw new SidecarException("the sidecar at " + address + " has not answered: " + cause, 0, cause);
+            if (content != null) {
+                connection.getOutputStream().write(content);
+            }
+            int status = connection.getResponseCode();
+            try (var stream = status < 400 ? connection.getInputStream() : connection.getErrorStream()) {
+                var result = JSON.fromJson(new InputStreamReader(stream, UTF_8), Answer.class);
+                result.status = status;
+                result.askedAtNanos = askedAtNanos;
+                return result;
+            }
+        }
+
+        Answer await() throws InterruptedException {
+            Answer result;
+            try {
+                result = answer.get(askedAtNanos + timeout.toNanos() - System.nanoTime(), NANOSECONDS);
+            } catch (ExecutionException | TimeoutException error) {
+                var cause = error instanceof ExecutionException ? error.getCause() : error;
+                throw new SidecarException("the sidecar at " + address + " has not answered: " + cause, 0, cause);
+            }
+            if (!result.isFromSidecar()) {
+                result.error = "the server at " + address + " is not a sidecar; check LEADERLEASE_URL";
+            }
+            if (result.error == null) {
+                return result;
+            }
+            throw result.status == LockedException.STATUS
+                    ? new LockedException(result.error)
+                    : new SidecarException(result.error, result.status, null);
+        }
+
+        /** Withdraws a request without an answer, by closing its connection. That can block during a read. */
+        @Override
+        public void close() {
+            if (answer.cancel(true) && connected != null) {
+                Threads.POOL.execute(connected::disconnect);
+            }
         }
     }
 }
