@@ -14,14 +14,13 @@ def test_one_long_step_keeps_its_lock_and_the_waiter_begins_after_it(lab: Lab) -
     """Both the step and the wait are longer than any deadline."""
     lab.declare(keys=True)
     sidecar = lab.sidecar("--max-remaining", "2s", kind="locks")
-    relay = lab.relay(sidecar)
-    first = lab.start(relay, "lock", name=f"{lab.name}/{KEY}")
+    first = lab.start(sidecar, "lock", name=f"{lab.name}/{KEY}")
     first.until("start")
     second = lab.start(sidecar, "lock", name=f"{lab.name}/{KEY}", fails=True)
     lab.until("the second waits", lambda: lab.client.get(f"{lab.full_name}/{KEY}").candidates)
     assert lab.start(sidecar, "lock", name=f"{lab.name}/{KEY}", wait_ms=0).error() == "locked"
-    before = relay.count("/refresh")
-    lab.until("it refreshes", lambda: relay.count("/refresh") > before + 5 or first.events("cancelled"))
+    last_deadline_ms = now_ms() + 2_000
+    lab.until("the deadlines of both requests have passed", lambda: now_ms() > last_deadline_ms)
     first.finish()
     assert (first.error(), first.events("cancelled")) == (None, [])
     assert first.until("end")["at_ms"] < second.until("start")["at_ms"]
@@ -66,6 +65,7 @@ def test_shutdown_keeps_the_lock_until_the_work_has_returned_and_withdraws_a_wai
     waiter.until("log", level="info")
     waiter.shut_down()
     assert waiter.error() == "cancelled"
+    lab.until("it is withdrawn", lambda: not lab.client.get(f"{lab.full_name}/key").candidates)
 
     holder.shut_down()
     holder.until("cancelled")
@@ -74,7 +74,7 @@ def test_shutdown_keeps_the_lock_until_the_work_has_returned_and_withdraws_a_wai
     assert lab.holder("key") == sidecar.identity
     holder.finish()
     holder.result()
-    assert (lab.holder("key"), waiter.events("start")) == ("", [])
+    assert (lab.holder("key"), waiter.events("start"), len(holder.events("cancelled"))) == ("", [], 1)
 
 
 @pytest.mark.slow

@@ -372,15 +372,16 @@ class _Connection(asyncio.BufferedProtocol):
         """Cancel a ``WhileConnected`` response if the client has closed its socket, and not only finished sending.
 
         Both look alike until the server sends something, which a closed socket answers with a reset. So the bytes
-        with which every response begins are sent ahead. If the reset is not immediate, the next sweep finds it.
+        with which every response begins are sent ahead, one at each sweep: Java finishes sending, can still read a
+        byte, and only then closes. If the reset is not immediate, the next sweep finds it.
         """
         if not (self._has_eof and self._is_open and self in self._server.waiting):
             return
         assert self._transport is not None
         assert self.task is not None
-        if not self._sent_ahead:
-            self._sent_ahead = RESPONSE_START
-            self._transport.write(RESPONSE_START)
+        if byte := RESPONSE_START.removeprefix(self._sent_ahead)[:1]:
+            self._sent_ahead += byte
+            self._transport.write(byte)
         if self._transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self.task.cancel()
             self._transport.abort()

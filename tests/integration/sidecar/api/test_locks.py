@@ -335,6 +335,17 @@ def test_p10_caller_that_has_only_finished_sending_gets_its_lock(sidecars: Sidec
         assert post(sidecar.port, REFRESH, json.load(caller.getresponse())["id"]).status == 200
 
 
+def test_p10_caller_that_closes_in_two_steps_is_withdrawn(sidecars: Sidecars, jobs: str) -> None:
+    """Java does so if another thread reads the socket. That thread takes the bytes that would have caused a reset."""
+    sidecar = start(sidecars, jobs)
+    lock(sidecar, f"{jobs}/a", wait="30s")
+    with closing(begin_waiting(sidecar, f"{jobs}/a")) as caller:
+        until_waiting(sidecar, 1)
+        caller.sock.shutdown(socket.SHUT_WR)
+        assert caller.sock.recv(100)
+    until_waiting(sidecar, 0)
+
+
 @pytest.mark.slow
 def test_p10_caller_that_left_before_its_request_was_read_gets_no_lock(sidecars: Sidecars, jobs: str) -> None:
     sidecar = start(sidecars, jobs)

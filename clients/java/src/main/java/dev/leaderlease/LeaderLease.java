@@ -9,6 +9,7 @@ import java.net.URI;
 import java.net.URLEncoder;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Map;
 import java.util.Optional;
@@ -38,7 +39,7 @@ public final class LeaderLease implements AutoCloseable {
 
     private final Sidecar sidecar;
     private final Set<Thread> calls = new HashSet<>();
-    private final Set<Lock> locks = new HashSet<>();
+    private final Map<Thread, Lock> locks = new HashMap<>();
     private Duration longestGrace = Job.DEFAULT_GRACE;
     private boolean isClosed;
 
@@ -187,8 +188,9 @@ public final class LeaderLease implements AutoCloseable {
     public synchronized void close() {
         if (!isClosed) {
             isClosed = true;
-            calls.forEach(Thread::interrupt);
-            locks.forEach(lock -> lock.cancel(CLOSED));
+            // A second interrupt would hit the work while it cleans up.
+            calls.stream().filter(thread -> !locks.containsKey(thread)).forEach(Thread::interrupt);
+            locks.values().forEach(lock -> lock.cancel(CLOSED));
         }
         long until = System.nanoTime() + longestGrace.plus(CLOSE_TIMEOUT).toNanos();
         try {
@@ -222,12 +224,8 @@ public final class LeaderLease implements AutoCloseable {
         }
         enter(Thread.currentThread());
         try (var lock = Lock.acquire(sidecar, name, wanted, wait)) {
-            try {
-                track(lock);
-                return lock.run(work);
-            } finally {
-                forget(lock);
-            }
+            track(lock);
+            return lock.run(work);
         } finally {
             leave();
         }
@@ -271,18 +269,15 @@ public final class LeaderLease implements AutoCloseable {
     }
 
     private synchronized void track(Lock lock) {
-        locks.add(lock);
+        locks.put(Thread.currentThread(), lock);
         if (isClosed) {
             lock.cancel(CLOSED);
         }
     }
 
-    private synchronized void forget(Lock lock) {
-        locks.remove(lock);
-    }
-
     private synchronized void leave() {
         calls.remove(Thread.currentThread());
+        locks.remove(Thread.currentThread());
         notifyAll();
     }
 }
