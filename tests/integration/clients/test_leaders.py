@@ -112,7 +112,6 @@ def test_check_that_needs_more_than_the_lease_says_why_and_the_call_goes_on(lab:
     driver.until("start", 2)
 
 
-@pytest.mark.slow
 def test_two_processes_of_a_pod_lead_together_and_the_last_one_releases(lab: Lab) -> None:
     lab.declare()
     sidecar = lab.sidecar(*ONLY_RELEASE)

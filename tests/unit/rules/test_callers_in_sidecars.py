@@ -147,10 +147,10 @@ async def test_p21_caller_that_vanishes_during_its_work_leaves_a_lease_with_a_lo
 
 
 async def test_p20_late_release_of_a_caller_does_not_end_a_later_term(pod: Pod) -> None:
+    await ask(pod, "frozen")
     asking = keep_asking(pod, "a")
     await asyncio.sleep(1)
-    assert await release(pod, "a") == 200
-    await asyncio.sleep(SETTLE_S)
+    assert await pod.post("release", term="1") == 200
     assert await release(pod, "a") == 409
     assert pod.state() == ("leading", 2)
     assert await release(pod, "b", term=2) == 202
