@@ -501,6 +501,41 @@ async def acquire_key_queued(scene: Scene) -> Any:
     return (await waiting).term
 
 
+def watch_semaphore(scene: Scene) -> None:
+    """Make the holders of all keys the effect, so that a key which the call has left behind shows."""
+
+    async def holders() -> dict[str, str]:
+        return {one.name: one.holder.name for one in await scene.other.list(f"{NAME}/") if one.state == "held"}
+
+    scene.effect = holders
+
+
+@row("Client.slot", result=PART)
+async def slot(scene: Scene) -> Any:
+    await set_declared(scene, keys=True)
+    watch_semaphore(scene)
+    async with (await scene.ready()).slot(NAME, 1, CALLER) as lease:
+        return lease.name
+
+
+@row("Client.slot", result=(f"{NAME}/1", 2))
+async def slot_queued(scene: Scene) -> Any:
+    await set_declared(scene, keys=True)
+    watch_semaphore(scene)
+    _, lease = [await scene.other.acquire(f"{NAME}/{number}", "alice") for number in range(2)]
+    client = await scene.connect()
+
+    async def work() -> tuple[str, int]:
+        async with client.slot(NAME, 2, CALLER) as own:
+            return own.name, own.term
+
+    waiting = scene.start(work())
+    await asyncio.sleep(QUEUE_S)
+    scene.begin()
+    await lease.release()
+    return await waiting
+
+
 class Owners:
     """The candidates for the shards of one set. The effect is their terms, which reveal any needless move."""
 
