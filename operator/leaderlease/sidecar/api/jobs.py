@@ -25,7 +25,8 @@ from leaderlease.client.queries import raise_record
 from leaderlease.client.sdk import Client
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.sidecar.api.job_requests import parse_finish, parse_next
-from leaderlease.sidecar.api.locks import FILES_MAX, LocksApi, waited_ms
+from leaderlease.sidecar.api.locks import FILES_MAX, LocksApi
+from leaderlease.sidecar.api.waits import waited_ms
 from leaderlease.sidecar.config import IDLE, QUORUM_TIMEOUT_S, SidecarConfig
 from leaderlease.sidecar.locks.table import Ended
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, JobRecord

@@ -22,6 +22,7 @@ from leaderlease.pod.client import Trouble
 from leaderlease.pod.tasks import Tasks
 from leaderlease.sidecar.api.bodies import decode_body
 from leaderlease.sidecar.api.feed import Entry, Feed
+from leaderlease.sidecar.api.waits import waited_ms
 from leaderlease.sidecar.callers import CALLERS_MAX, HOLD_MAX_MS, Callers, Term
 from leaderlease.sidecar.driver import LeaseDriver
 
@@ -106,8 +107,7 @@ class TermsApi:
 
     async def answer(self, source: TermSource, wanted: Wanted) -> Response:
         """Answer when the terms differ from those of the caller's previous answer, or it needs a new deadline."""
-        loop = asyncio.get_running_loop()
-        began_s = loop.time()
+        arrived_s = asyncio.get_running_loop().time()
         if source.is_resuming:  # An answer without the term would end work that can go on.
             raise HttpError(503, f"the sidecar has restarted, and asks the quorum for its term of {source.name}")
         callers = self._callers.setdefault(source.name, Callers())
@@ -119,8 +119,7 @@ class TermsApi:
         try:
             self._check(source.name)
             await self._hold(source, callers, wanted, changed)
-            # The loop's clock stops while the host is suspended, so this is never more than the caller has waited.
-            waited_ms = int((loop.time() - began_s) * 1_000)
+            waited = waited_ms(arrived_s)
             terms = _terms(source)
         except BaseException:
             callers.hang_up(wanted.caller, self._now_ms())
@@ -132,7 +131,7 @@ class TermsApi:
             self._check(source.name)
         cause, reason = ("", "") if any(one.remaining_ms for one in terms) else source.why_idle()
         content = {"lease": source.name, "count": source.count, "terms": terms, "reason": reason, "cause": cause}
-        return json_response(200, content | {"waited_ms": waited_ms, "wait_ms": wait_ms})
+        return json_response(200, content | {"waited_ms": waited, "wait_ms": wait_ms})
 
     def hold_back_release(self, name: str, driver: LeaseDriver, *, caller: str, shard: int, term: int) -> bool:
         """Step down instead of releasing if another caller may still work in the term. Return whether one may."""

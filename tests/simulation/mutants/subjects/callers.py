@@ -19,7 +19,7 @@ MUTANTS = (
            "self.requests > 0", "False",
            ("test_p20_caller_that_still_asks_counts_after_its_deadline_and_a_dead_one_does_not",)),
     Mutant("a held request reports a longer wait than it had", "P20", "TermsApi.answer",
-           "(loop.time() - began_s) * 1_000", "(loop.time() - began_s) * 1_100",
+           "waited_ms(arrived_s)", "waited_ms(arrived_s) * 11 // 10",
            ("test_p20_deadline_of_a_held_request_is_never_after_that_of_the_sidecar",)),
     Mutant("a sidecar leads without a caller", "P21", "Sidecar._notify",
            "name in self.terms.deserted", "False",
