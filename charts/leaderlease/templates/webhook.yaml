@@ -56,6 +56,49 @@ webhooks:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods/eviction], operations: [CREATE], scope: Namespaced}
       {{- end }}
     clientConfig: {{- include "leaderlease.webhookClient" . | nindent 6 }}
+  # Wraps the program of a singleton. No namespace is excluded, because a pod without its wrapper would work unelected.
+  - name: singleton.leaderlease.dev
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Fail
+    timeoutSeconds: {{ .Values.webhook.timeoutSeconds }}
+    objectSelector:
+      matchExpressions:
+        - {key: leaderlease.dev/singleton, operator: Exists}
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}
+    matchConditions:
+      - name: is-not-wrapped
+        expression: "!object.spec.?containers.orValue([]).exists(c, c.?command[?0].orValue('') == '/leaderlease/ld.so')"
+    clientConfig: {{- include "leaderlease.singletonClient" . | nindent 6 }}
+  # Reviews the workloads of singletons. No other workload matches the conditions, so it does not need the operator.
+  - name: workloads.leaderlease.dev
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Fail
+    timeoutSeconds: {{ .Values.webhook.timeoutSeconds }}
+    rules:
+      - {apiGroups: [apps], apiVersions: [v1], resources: [deployments, statefulsets, daemonsets], operations: [CREATE, UPDATE], scope: Namespaced}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs], operations: [CREATE, UPDATE], scope: Namespaced}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [jobs], operations: [CREATE], scope: Namespaced}
+    matchConditions:
+      # The label also counts if it is misplaced or misspelt. A Job that is started by hand needs only the marker.
+      - name: has-label
+        expression: >-
+          [object, oldObject].exists(w, w != null &&
+            [w.?metadata, w.?spec.?template.?metadata, w.?spec.?jobTemplate.?metadata, w.?spec.?jobTemplate.?spec.?template.?metadata].exists(m,
+              [m.?labels, m.?annotations].exists(keys,
+                keys.orValue({}).exists(key, key.matches('(?i)^leader-?leases?[.][a-z.]+/sin'))))) ||
+          object.?metadata.?annotations[?'cronjob.kubernetes.io/instantiate'].hasValue() &&
+            object.?spec.?template.?spec.?containers.orValue([]).exists(c, c.?command[?0].orValue('') == '/leaderlease/run')
+      - name: changes-template-or-label
+        expression: >-
+          oldObject == null ||
+          object.?spec.?template != oldObject.?spec.?template ||
+          object.?spec.?jobTemplate != oldObject.?spec.?jobTemplate ||
+          object.metadata.?labels[?'leaderlease.dev/singleton'].hasValue() &&
+            !oldObject.metadata.?labels[?'leaderlease.dev/singleton'].hasValue()
+    clientConfig: {{- include "leaderlease.singletonClient" . | nindent 6 }}
   # Keeps the replicas of the nodes when a manifest with another number is applied: by GitOps tools, or a rollback.
   - name: replicas.leaderlease.dev
     admissionReviewVersions: [v1]
@@ -107,6 +150,9 @@ webhooks:
     clientConfig: {{- include "leaderlease.webhookClient" . | nindent 6 }}
   {{- end }}
 {{- end }}
+{{- define "leaderlease.singletonClient" -}}
+{{ include "leaderlease.webhookClient" . | replace "path: /mutate" "path: /singleton" }}
+{{- end -}}
 {{- define "leaderlease.webhookClient" -}}
 service: {name: {{ include "leaderlease.fullname" . }}-webhook, namespace: {{ .Release.Namespace }}, path: /mutate, port: 443}
 {{- if eq .Values.tls.mode "selfSigned" }}

@@ -22,6 +22,7 @@ PROBE: Final = "probe.pyc"
 STATE: Final = "state"
 """The folder of the copy on which a memory volume is mounted."""
 VARIABLE_ADDRESS: Final = "LEADERLEASE_POD_IP"
+STANDBY_READY: Final = "ready"
 
 
 def command(script: str, directory: str = DIRECTORY) -> list[str]:

@@ -73,6 +73,12 @@ ENDPOINT_UNUSED: Final = "EndpointUnused"
 PROGRAM_NOT_RUNNING: Final = "ProgramNotRunning"
 ENDPOINT_MISSING: Final = "EndpointMissing"
 
+# The pods with the label of a singleton.
+REVISION_ON_TRIAL: Final = "RevisionOnTrial"
+REVISION_FAILED: Final = "RevisionFailed"
+SERVICE_SELECTS_STANDBY: Final = "ServiceSelectsStandby"
+OTHER_WORKLOAD: Final = "OtherWorkload"
+
 # A workload without a candidate among its pods.
 LABEL_ON_WORKLOAD: Final = "LabelOnWorkload"
 NO_PODS: Final = "NoPods"

@@ -11,7 +11,16 @@ from typing import Final
 from leaderlease.client.transport import pod_directory
 from leaderlease.controller.injection.istio import outside_mesh
 from leaderlease.controller.kube.pods import lease_names, singleton_container
-from leaderlease.controller.kube.resource import ANNOTATION_SIDECAR, GROUP, LABEL_INJECT, SIDECAR, VOLUME_IDENTITY, Json
+from leaderlease.controller.kube.resource import (
+    ANNOTATION_SIDECAR,
+    ANNOTATION_STANDBY,
+    FILE_STANDBY,
+    GROUP,
+    LABEL_INJECT,
+    SIDECAR,
+    VOLUME_IDENTITY,
+    Json,
+)
 from leaderlease.errors import ConfigError
 
 ANNOTATION_NODES: Final = f"{GROUP}/injected-nodes"
@@ -19,12 +28,15 @@ ANNOTATION_NODES: Final = f"{GROUP}/injected-nodes"
 POD_FIELDS: Final = {"POD_NAME": "metadata.name", "POD_NAMESPACE": "metadata.namespace", "POD_UID": "metadata.uid"}
 
 
-def add_pod_directory(pod: Json, *, path: str, endpoints: tuple[str, ...], credentials: list[Json]) -> None:
+def add_pod_directory(
+    pod: Json, *, path: str, endpoints: tuple[str, ...], credentials: list[Json], has_verdict: bool
+) -> None:
     """Give the containers of a pod their directory and identity, in place.
 
     Args:
         path: Where the directory is mounted.
         credentials: The sources of a projected volume for the token and the CA.
+        has_verdict: Whether the directory also has the operator's verdict on a singleton's standby.
 
     Raises:
         ConfigError: The pod has a sidecar of its own, or uses the name or the path of the volume.
@@ -40,6 +52,8 @@ def add_pod_directory(pod: Json, *, path: str, endpoints: tuple[str, ...], crede
     }
     if lease_names(metadata) == (metadata["labels"][LABEL_INJECT],):
         fields[pod_directory.LEASE] = f"metadata.labels['{LABEL_INJECT}']"
+    if has_verdict:
+        fields[FILE_STANDBY] = f"metadata.annotations['{ANNOTATION_STANDBY}']"
     items = [{"path": name, "fieldRef": {"fieldPath": field}} for name, field in fields.items()]
     sources = [*credentials, {"downwardAPI": {"items": items}}]
     spec["volumes"] = [*(spec.get("volumes") or ()), {"name": VOLUME_IDENTITY, "projected": {"sources": sources}}]

@@ -11,8 +11,8 @@ from leaderlease.base.manifest.workloads import BadField, list_at, value_at
 from leaderlease.controller.injection.error_fields import container_path
 from leaderlease.controller.injection.singleton_probes import KINDS, wrap_probes
 from leaderlease.controller.injection.sizing import MIB, quantity
-from leaderlease.controller.kube.pods import containers_of, lease_names, singleton_container
-from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE, Json
+from leaderlease.controller.kube.pods import PROBE_PERIOD_S, containers_of, is_batch, lease_names, singleton_container
+from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE, TRIAL_S, Json
 from leaderlease.conventions import singleton
 from leaderlease.conventions.singleton import DIRECTORY, MARKER
 from leaderlease.errors import ConfigError
@@ -38,18 +38,27 @@ def check_markers(pod: Json) -> None:
     spec = pod.get("spec") or {}
     first = singleton_container(spec)
     for container in containers_of(spec):
-        words = [str(word) for key in ("command", "args") for word in list_at(container, (key,))]
         if container is first:
+            words = _words(container)
             _check_program(pod, container, words[2:] if words[1:2] == ["--"] else words[1:])
-        elif not any(_MARKER.search(word) for word in words):
+        elif not mentions_marker(container):
             continue
         elif container_path(spec, container)[1] == "initContainers":
-            _refuse(spec, container, f"an init container cannot use {MARKER}; move the program to containers")
+            refuse_container(spec, container, f"an init container cannot use {MARKER}; move the program to containers")
         elif first is not None:
             why = f"only one container can use {MARKER}, and {first.get('name')!r} does"
-            _refuse(spec, container, f"{why}; move this program to a workload with another lease")
+            refuse_container(spec, container, f"{why}; move this program to a workload with another lease")
         else:
-            _refuse(spec, container, f"{MARKER} must be the first word of command, as in {EXAMPLE}")
+            refuse_container(spec, container, f"{MARKER} must be the first word of command, as in {EXAMPLE}")
+
+
+def mentions_marker(container: Json) -> bool:
+    """Return whether the marker appears anywhere in a container's command line."""
+    return any(map(_MARKER.search, _words(container)))
+
+
+def _words(container: Json) -> list[str]:
+    return [str(word) for key in ("command", "args") for word in list_at(container, (key,))]
 
 
 def _check_program(pod: Json, container: Json, words: list[str]) -> None:
@@ -57,25 +66,28 @@ def _check_program(pod: Json, container: Json, words: list[str]) -> None:
     if container["command"][0] != MARKER:
         return  # The operator asks whether the replacement of an injected pod would be admitted.
     if not words or not words[0] or words[0].startswith("-"):
-        _refuse(
+        refuse_container(
             spec,
             container,
             f"{MARKER} must be followed by the program, as in {EXAMPLE}; it replaces the entry point of the image, and "
             "takes its own options from variables such as LEADERLEASE_ONCE_PER",
         )
     if (names := lease_names(pod["metadata"])) != (pod["metadata"]["labels"][LABEL_INJECT],):
-        why = f"{MARKER} holds one lease, but the pod asks for {', '.join(names) or 'none'}"
-        _refuse(spec, container, f"{why}; name one, and only in the label {LABEL_INJECT}")
+        why = f"a singleton holds one lease, but the pod asks for {', '.join(names) or 'none'}"
+        refuse_container(spec, container, f"{why}; name one, and only in its label")
     # A pod with a UID exists already, so it has this label from the operator, and its replacement will not.
     if LABEL_ROLE in pod["metadata"]["labels"] and not pod["metadata"].get("uid"):
         why = f"the operator sets the label {LABEL_ROLE}, so a standby would get requests, or leave its workload"
-        _refuse(spec, container, f"{why}; remove it from the pod and from matchLabels, and keep it only in the Service")
+        refuse_container(
+            spec, container, f"{why}; remove it from the pod and from matchLabels, and keep it only in the Service"
+        )
     if value_at(container, ("lifecycle", "postStart")):
         why = "a postStart hook would also run in a standby, where its failure kills the container"
-        _refuse(spec, container, f"{why}; remove it, or move its work into a script after {MARKER}")
+        refuse_container(spec, container, f"{why}; remove it, or move its work into a script that starts the program")
 
 
-def _refuse(spec: Json, container: Json, why: str) -> NoReturn:
+def refuse_container(spec: Json, container: Json, why: str) -> NoReturn:
+    """Raise a ``BadField`` about a container of ``spec``."""
     raise BadField(container_path(spec, container), f"container {container.get('name')!r}: {why}")
 
 
@@ -103,20 +115,39 @@ def about_program(container: Json) -> Iterator[str]:
             yield f"{where}: the grpc {kind} only checks that the port is open: for more, use httpGet or exec"
 
 
-def add_wrapper(spec: Json, container: Json, *, copier: Json) -> None:
+def trial_s(spec: Json) -> int:
+    """Return how long a pod may lead without being ready. Call this before :func:`add_wrapper` replaces its probes."""
+
+    def needs_s(container: Json) -> int:
+        def number(kind: str, key: str, default: int) -> int:
+            found = value_at(container, (kind, key))
+            return found if isinstance(found, int) and found > 0 else default
+
+        delay_s = max(number(kind, "initialDelaySeconds", 0) for kind in ("startupProbe", "readinessProbe"))
+        tries = number("startupProbe", "failureThreshold", 3) if container.get("startupProbe") else 0
+        startup_s = tries * number("startupProbe", "periodSeconds", PROBE_PERIOD_S)
+        period_s = number("readinessProbe", "periodSeconds", PROBE_PERIOD_S)
+        # A rare probe gets two chances.
+        return delay_s + startup_s + max(TRIAL_S, 2 * period_s * number("readinessProbe", "successThreshold", 1))
+
+    return max(map(needs_s, spec["containers"]))
+
+
+def add_wrapper(spec: Json, container: Json, *, copier: Json, verdict_file: str = "") -> None:
     """Give a singleton's container the wrapper, in place.
 
     Args:
         copier: The image and the security context of the init container.
+        verdict_file: Where the pod has the operator's verdict, if it is ready as a standby only by that.
 
     Raises:
         BadField: A probe is malformed, or the pod uses a name or a path of the wrapper.
     """
     _check_place(spec, container)
     try:
-        wrap_probes(container, needs_readiness=spec.get("restartPolicy") not in ("Never", "OnFailure"))
+        wrap_probes(container, needs_readiness=not is_batch(spec))
     except ConfigError as error:
-        _refuse(spec, container, str(error))
+        refuse_container(spec, container, str(error))
     container["command"] = [*singleton.command(singleton.WRAPPER), *container["command"][1:]]
     address = {"name": singleton.VARIABLE_ADDRESS, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}
     container["env"] = [address, *(container.get("env") or ())]
@@ -152,10 +183,16 @@ def _resources(container: Json) -> Json:
 
 def _check_place(spec: Json, container: Json) -> None:
     if container["command"][0] != MARKER:
-        _refuse(spec, container, f"it has the command of an injected pod, but not its volumes; write {EXAMPLE}")
+        refuse_container(
+            spec, container, f"it has the command of an injected pod, but not its volumes; write {EXAMPLE}"
+        )
     for one in (*containers_of(spec), *(spec.get("volumes") or ())):
         if one.get("name") in (COPY, VOLUME_STATE):
-            _refuse(spec, container, f"the wrapper needs the name {one['name']}; rename that container or volume")
+            refuse_container(
+                spec, container, f"the wrapper needs the name {one['name']}; rename that container or volume"
+            )
     for mount in container.get("volumeMounts") or ():
         if f"{mount.get('mountPath')}/".startswith(f"{DIRECTORY}/"):
-            _refuse(spec, container, f"mountPath {mount['mountPath']} is reserved for the wrapper; choose another path")
+            refuse_container(
+                spec, container, f"mountPath {mount['mountPath']} is reserved for the wrapper; choose another path"
+            )

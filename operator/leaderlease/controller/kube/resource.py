@@ -20,6 +20,20 @@ UNKNOWN_ROLE: Final = "unknown"
 """The value of the role label while the quorum is unavailable."""
 LABEL_INJECT: Final = f"{GROUP}/inject"
 """The pod label that lists the sidecar's leases, separated by dots. The value ``false`` disables injection."""
+LABEL_SINGLETON: Final = f"{GROUP}/singleton"
+"""The pod label that names the lease of a singleton. Injection adds ``LABEL_INJECT`` and the wrapper."""
+ANNOTATION_COMMAND: Final = f"{GROUP}/command"
+"""The pod annotation with the command of a singleton whose container has none."""
+ANNOTATION_ACCEPT: Final = f"{GROUP}/accept"
+"""The pod annotation that lists what a singleton has on purpose: ``claim/NAME`` and ``service/NAME``."""
+ANNOTATION_STANDBY: Final = f"{GROUP}/standby"
+"""The operator's verdict on a singleton's pod, which its probe reads: ``ready``, or a reason and a sentence."""
+FILE_STANDBY: Final = "standby"
+"""The file with that annotation, in ``VOLUME_IDENTITY``."""
+ANNOTATION_TRIAL: Final = f"{GROUP}/trial-seconds"
+"""How long a singleton's pod may lead without being ready. Injection computes it from the probes that it replaces."""
+TRIAL_S: Final = 60
+"""That time for a pod without a startup probe or an initial delay."""
 ANNOTATION_LEASES: Final = f"{GROUP}/lease"
 """The pod annotation for a comma-separated list of leases that do not fit in the 63-character injection label."""
 SET_OPTIONS: Final = ("locks", "shards")
@@ -97,7 +111,7 @@ ENDPOINT_SLICE: Final = Kind("EndpointSlice", group="discovery.k8s.io", version=
 LEASE: Final = Kind("Lease", group="coordination.k8s.io", version="v1", plural="leases")
 EVENT: Final = Kind("Event", group="events.k8s.io", version="v1", plural="events")
 CHILDREN: Final = (LEASE, SERVICE, ENDPOINT_SLICE)
-"""The kinds of objects that a LeaderLease owns. They are watched with a ``LABEL_LEASE`` label selector."""
+"""The kinds of objects that a LeaderLease owns. Only those with ``LABEL_LEASE`` are cached as children."""
 
 
 def controllers_of(body: Mapping[str, Any]) -> list[Json]:

@@ -39,7 +39,9 @@ WEBHOOKS: Final = Kind(
     plural="mutatingwebhookconfigurations",
     is_namespaced=False,
 )
-WEBHOOK_NAMES: Final = tuple(f"{name}.{GROUP}" for name in ("inject", "replicas", "namespaces", "certificates"))
+WEBHOOK_NAMES: Final = tuple(
+    f"{name}.{GROUP}" for name in ("inject", "singleton", "workloads", "replicas", "namespaces", "certificates")
+)
 ANNOTATION_ROTATE: Final = f"{GROUP}/rotate"
 """The annotation that users set on a CA's Secret to request a rotation. Each new value triggers one rotation."""
 ANNOTATION_ROTATED: Final = f"{GROUP}/rotated"
