@@ -193,6 +193,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
         running_ms: How long both its endpoint and its program have been running. None if one of them is not.
         sets: The option of its sidecar that names each set: ``locks`` or ``shards``.
         is_singleton: Whether its program runs under a copy of the wrapper, or asks for one.
+        is_withheld: Whether the operator keeps it from being ready as a singleton's standby.
         last_exit: The last exit in a singleton, if it is recent or the container is still not running.
     """
 
@@ -216,6 +217,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     running_ms: int | None = 0
     sets: dict[str, str] = {}
     is_singleton: bool = False
+    is_withheld: bool = False
     last_exit: Exit | None = None
 
 
@@ -265,6 +267,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         terms: The recent terms. Each source may know other parts of the same term.
         step_downs: The requests to step down that the holder, or an owner of shards, has not followed yet.
         reported: The cause that the operator has written to the LeaderLease.
+        singleton: Why the operator keeps the standbys of a singleton from being ready.
         has_resource: Whether the lease has a LeaderLease. None if that is unknown.
         is_excluded: Whether the webhook's selector excludes the namespace. None if that is unknown.
         replacement: The seal, if the LeaderLease is known and has ``spec.replaces``.
@@ -298,6 +301,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     terms: tuple[Term, ...] = ()
     step_downs: tuple[Transition, ...] = ()
     reported: Cause | None = None
+    singleton: Cause | None = None
     has_resource: bool | None = None
     is_excluded: bool | None = None
     replacement: Replacement | None = None

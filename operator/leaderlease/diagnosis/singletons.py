@@ -24,7 +24,7 @@ def singleton_cause(facts: Facts, pod: PodFacts) -> Cause:
     has_leader = facts.lease is not None and facts.lease.leader is not None
     if spec is not None and spec.mode != "Active":
         return Cause(spec.mode, "waits until the mode is Active")
-    if facts.applicants is None and has_leader and pod.is_ready:
+    if facts.applicants is None and has_leader and (pod.is_ready or pod.is_withheld):
         return Cause(causes.WAITING, STANDBY)
     state = "only the nodes know whether it waits" if facts.applicants is None else "no node lists it as waiting"
     return Cause(causes.UNKNOWN, f"has a wrapper that runs, and {state}", "Read its log", _log(facts, pod))
@@ -62,12 +62,12 @@ def latest_exit(facts: Facts) -> Cause | None:
 
 
 def leaders_trouble(facts: Facts, pod: PodFacts | None) -> Cause | None:
-    """Return as a sentence why the program of a leading singleton may not be working."""
-    if pod is None or not pod.is_singleton:
-        return None
-    if pod.failure:
+    """Return as a sentence why the program of a singleton may not be working, although somebody leads."""
+    if pod is not None and pod.is_singleton and pod.failure:
         return about(pod, not_running(facts, pod))
-    if pod.is_ready:
+    if (found := facts.singleton) is not None:
+        return replace(found, message=f"{found.message} ({found.reason})")
+    if pod is None or not pod.is_singleton or pod.is_ready:
         return None
     if (last := latest_exit(facts)) is not None:
         return replace(last, message=f"{STARTING}; {last.message}")

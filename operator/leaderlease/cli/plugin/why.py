@@ -26,7 +26,14 @@ from leaderlease.controller.kube.lease_status import LeaseStatus, lease_status
 from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import DIRECT, POD, SIDECAR, Json
 from leaderlease.controller.kube.specs import LeaseSpec, Selector, declaration, lease_spec
-from leaderlease.controller.leases.facts import cause_in, pod_facts, replacement_of, terms_of, workload_facts
+from leaderlease.controller.leases.facts import (
+    cause_in,
+    pod_facts,
+    replacement_of,
+    singleton_cause_in,
+    terms_of,
+    workload_facts,
+)
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.diagnosis.causes import Cause
@@ -97,6 +104,7 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
         terms=facts.terms if is_part else (*facts.terms, *_copied_terms(status, facts)),
         wanted=declaration(spec, pods) if spec is not None and facts.spec is not None and facts.spec.is_set else None,
         reported=reported,
+        singleton=singleton_cause_in(status),
         has_resource=None if isinstance(resources, Forbidden) else body is not None,
         is_excluded=await _is_excluded(kubectl, namespace) if any(pod.sidecar == "wanted" for pod in pods) else None,
         replacement=replacement_of(body, status.condition(ConditionType.SEALED)) if body is not None else None,

@@ -26,6 +26,8 @@ class ConditionType(StrEnum):
     RECONCILING = "Reconciling"
     STALLED = "Stalled"
     LEADER_NOT_READY = "LeaderNotReady"
+    SINGLETON_NOT_READY = "SingletonNotReady"
+    """Appears only while the operator keeps the standbys of a singleton from being ready, or would."""
     SEALED = "Sealed"
     """Appears only on a LeaderLease with ``replaces``."""
     MIRROR_TAKEN = "MirrorTaken"
@@ -93,6 +95,10 @@ class Reason(StrEnum):
     NAME_TAKEN = "NameTaken"
     POD_NOT_READY = "PodNotReady"
     SHARES_LEASE = "SharesLease"
+    REVISION_ON_TRIAL = causes.REVISION_ON_TRIAL
+    REVISION_FAILED = causes.REVISION_FAILED
+    SERVICE_SELECTS_STANDBY = causes.SERVICE_SELECTS_STANDBY
+    OTHER_WORKLOAD = causes.OTHER_WORKLOAD
     ANOTHER_ELECTION = "AnotherElection"
     QUORUM_WENT_BACK = "QuorumWentBack"
 

@@ -33,6 +33,7 @@ from leaderlease.controller.kube.resource import (
     LEADER_LEASE,
     LEADER_QUORUM,
     POD,
+    SERVICE,
     Json,
     Kind,
     lease_named,
@@ -67,7 +68,9 @@ logger = logging.getLogger("leaderlease.operator.lists")
 
 def selector_of(kind: Kind, pod_selector: str) -> str:
     """Return the label selector for listing and watching ``kind``. An empty string selects all objects."""
-    return LABEL_LEASE if kind in CHILDREN else pod_selector if kind is POD else ""
+    if kind is POD:
+        return pod_selector
+    return LABEL_LEASE if kind in CHILDREN and kind is not SERVICE else ""  # Any Service can select a standby.
 
 
 def backoff_s(failures: int, longest_s: float = BACKOFF_MAX_S) -> float:

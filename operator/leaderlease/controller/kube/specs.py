@@ -159,7 +159,9 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
     if selector is not None:
         admitted = tuple(sorted(p.uid for p in pods if not p.is_over and selector.matches(p.labels)))
     delay_ms = LOCK_DELAY.parse(spec.lock_delay, "lockDelay")
-    preference = spec.preference
+    # The nodes would end the trial of a singleton for a preferred pod, or prefer a failed one.
+    has_trial = any(pod.standby and pod.standby.is_unproven and not (pod.is_over or pod.is_terminating) for pod in pods)
+    preference = Preference() if has_trial else spec.preference
     duration_ms = parse_duration(spec.lease_duration, "leaseDuration") or DURATION_MAX_MS
     deadline_ms = duration_ms * 2 // 3
     retry_ms = duration_ms // 6

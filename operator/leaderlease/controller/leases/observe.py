@@ -45,6 +45,8 @@ FETCHED_MAX: Final = 4_096
 """Maximum size of the cache of leader pods that are fetched individually because they are not watched."""
 FETCHED_S: Final = 10.0
 """How long an unwatched leader pod is cached after it is fetched."""
+REPORT_S: Final = 30.0
+"""How long the kubelets and the watches may need to catch up after an outage of the API server."""
 
 
 class Observer:
@@ -98,6 +100,8 @@ class Observer:
             pods=tuple(pod for pod in pods if self._cache.owner_of(pod) == name),
             holder_pod=holder_pod,
             bystanders=frozenset(pod.uid for pod in (*pods, holder_pod) if pod and self._cache.shared_lease(pod)),
+            services={pod.uid: self._cache.services_selecting(pod) for pod in pods if pod.standby is not None},
+            is_api_steady=self._api.is_reachable and time.monotonic() > self._api.returned_s + REPORT_S,
             lease=wanted.get((LEASE, name)),
             service=_child_of_kind(wanted, SERVICE),
             endpoints=_child_of_kind(wanted, ENDPOINT_SLICE),
