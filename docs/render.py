@@ -34,6 +34,8 @@ def kind_of(schema: dict[str, Any]) -> str:
         return f"list of {items.get('type', 'object')}s{limits}"
     if "additionalProperties" in schema:
         return f"map of {schema['additionalProperties'].get('type', 'object')}s"
+    if schema.get("x-kubernetes-int-or-string"):
+        return f"integer, {schema['minimum']} to {schema['maximum']}, or string"
     if "enum" in schema:
         return " \\| ".join(f"`{value}`" for value in schema["enum"])
     if schema.get("format") == "date-time":

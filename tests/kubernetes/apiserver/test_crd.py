@@ -113,7 +113,17 @@ BAD_LEASES: list[tuple[Any, str | tuple[str, ...]]] = [
     (service(ports=[]), "should have at least 1 items"),
     (port(port=0), "should be greater than or equal to 1"),
     (port(port=70000), "should be less than or equal to 65535"),
-    (port(targetPort="http"), "must be of type integer"),
+    (port(targetPort=0), ("targetPort", "greater than or equal to 1")),
+    (port(targetPort=70000), ("targetPort", "less than or equal to 65535")),
+    (port(targetPort="8080"), ("targetPort", "quotes")),
+    *((port(targetPort=name), "targetPort") for name in ("", "HTTP", "a--b", "-a", "1-2", "a" * 16, 1.5, True)),
+    (service(type="ExternalName"), 'supported values: "ClusterIP", "NodePort", "LoadBalancer"'),
+    (service(annotations={"bad key!": "a"}), ("annotations", "example.com/scheme")),
+    (service(annotations={"a,b": "a"}), ("annotations", "example.com/scheme")),
+    (service(annotations={"a" * 64: "a"}), ("annotations", "63")),
+    (service(annotations={"a" * 254 + "/a": "a"}), ("annotations", "253")),
+    (service(annotations={"leaderlease.dev/ports": "a"}), ("annotations", "leaderlease.dev/")),
+    (service(annotations={"a": True}), "must be of type string"),
     (port(protocol="HTTP"), 'supported values: "TCP", "UDP", "SCTP"'),
     (port(name="HTTP"), '"HTTP"'),
     (service(ports=[{"name": "a", "port": 80}, {"name": "a", "port": 81}]), "Duplicate value"),
@@ -286,6 +296,8 @@ GOOD = [
     {"leaseDuration": "2001ms", "retryPeriod": "1666ms"},
     {"leaderService": SERVICE},
     service(ports=[{"name": "dns", "port": 53}, {"name": "dns-udp", "port": 53, "protocol": "UDP"}]),
+    service(type="LoadBalancer", annotations={"example.com/scheme": "internal", "Example.com/A_b.c": "", "a": "1"}),
+    *(port(targetPort=name) for name in ("http", "9p", "1-a-2", "a" * 15)),
 ]
 
 

@@ -165,6 +165,100 @@ async def test_second_reconcile_after_port_change_writes_nothing(server: Server,
         assert plan(await server.again(seen)) == []
 
 
+class Routed:
+    """A LeaderLease with a leader, and its Service."""
+
+    WRITES_MAX = 3
+    """The number of passes within which the operator must have written a change."""
+
+    def __init__(self, server: Server, world: World) -> None:
+        self.server, self.world = server, world
+        self.seen = placed(observed(held(), ROUTED, pods=(pod(ports=(("http", "TCP", 8080),)),)), world)
+        self.path = f"/api/v1/namespaces/{world.namespace}/services/{SERVICE_SPEC['name']}"
+
+    async def set(self, **fields: Any) -> Json:
+        """Apply a ``leaderService`` with these fields, and return the Service once nothing is left to write."""
+        body = self.world.apply(leaderService=SERVICE_SPEC | fields, quorum="default")
+        for _ in range(self.WRITES_MAX + 1):
+            self.seen = msgspec.structs.replace(await self.server.again(self.seen), spec=lease_spec(body))
+            if not (actions := plan(self.seen)):
+                return dict(self.world.api.get(self.path))
+            await self.server.run(actions)
+        pytest.fail(f"the operator still writes: {actions}")
+
+    def patch(self, body: Json) -> Json:
+        """Change the Service as another writer."""
+        return dict(self.world.api.request("PATCH", self.path, body, content="application/merge-patch+json"))
+
+    def restore(self) -> None:
+        """Create the Service again from a backup, so that the restore tool owns all fields."""
+        found = self.world.api.get(self.path)
+        self.world.api.request("DELETE", self.path)
+        metadata = {key: found["metadata"][key] for key in ("name", "labels", "annotations", "ownerReferences")}
+        body = {**found, "metadata": metadata}
+        self.world.api.request("POST", f"{self.path.rpartition('/')[0]}?fieldManager=restore", body)
+
+
+def options(service: Json) -> tuple[str, dict[str, str]]:
+    """Return the type of a Service, and its annotations apart from the operator's records."""
+    annotations = service["metadata"]["annotations"]
+    return service["spec"]["type"], {key: text for key, text in annotations.items() if "leaderlease.dev/" not in key}
+
+
+@pytest.mark.parametrize("is_restored", [False, True], ids=["as written", "restored"])
+async def test_type_and_annotations_follow_the_spec(server: Server, world: World, is_restored: bool) -> None:
+    routed = Routed(server, world)
+    address = (await routed.set(type="LoadBalancer", annotations={"a": "1", "example.com/b": ""}))["spec"]["clusterIP"]
+    routed.patch({"metadata": {"annotations": {"other": "stays"}}})
+    steps: list[Json] = [
+        {"type": "LoadBalancer", "annotations": {"a": "2", "example.com/b": ""}},
+        {"type": "NodePort", "annotations": {"a": "2", "c": "3"}, "ports": PORTS},
+        {"annotations": {"a": "2"}},
+        {"type": "LoadBalancer"},
+        {"type": "ClusterIP", "annotations": {"a": "1"}},
+        {"type": "LoadBalancer", "annotations": {"a": "1"}},
+        {},
+    ]
+    for step in steps:
+        if is_restored:
+            routed.restore()
+        service = await routed.set(**step)
+        assert options(service) == (step.get("type", "ClusterIP"), {"other": "stays", **step.get("annotations", {})})
+        assert service["spec"]["clusterIP"] == address
+    by_hand = routed.patch({"metadata": {"annotations": {"a": "by hand"}}, "spec": {"type": "NodePort"}})
+    assert await routed.set() == by_hand
+
+
+async def test_type_and_annotations_that_were_patched_by_hand_stay(server: Server, world: World) -> None:
+    routed = Routed(server, world)
+    assert (await routed.set())["metadata"]["annotations"].keys() == {"leaderlease.dev/ports"}, "as 0.14.0 wrote it"
+    by_hand = routed.patch({"metadata": {"annotations": {"a": "by hand"}}, "spec": {"type": "LoadBalancer"}})
+    assert await routed.set() == by_hand
+    for step in ({"annotations": {"b": "1"}}, {"ports": PORTS}, {}):
+        service = await routed.set(**step)
+    assert options(service) == options(by_hand)
+
+
+async def test_node_port_stays_when_the_spec_changes(server: Server, world: World) -> None:
+    routed = Routed(server, world)
+    [port] = (await routed.set(type="NodePort", annotations={"a": "1"}))["spec"]["ports"]
+    for number in (80, 81):
+        service = await routed.set(type="LoadBalancer", ports=[{"name": "http", "port": number, "targetPort": "http"}])
+        assert service["spec"]["ports"] == [{**port, "port": number, "targetPort": "http"}]
+
+
+async def test_endpoint_slice_follows_a_named_port_from_leader_to_leader(server: Server, world: World) -> None:
+    routed = Routed(server, world)
+    leader = routed.seen.holder_pod
+    assert leader is not None
+    for numbers in ([8080], [], [9090]):
+        ports = tuple(("http", "TCP", number) for number in numbers)
+        routed.seen = msgspec.structs.replace(routed.seen, holder_pod=msgspec.structs.replace(leader, ports=ports))
+        await routed.set(ports=[{"name": "web", "port": 80, "targetPort": "http"}])
+        found = await server.get(ENDPOINT_SLICE, world.namespace, "billing-leader-leader")
+        assert [port["port"] for port in found["ports"] or ()] == numbers
+
+
 @pytest.mark.parametrize("before", VIEWS.values(), ids=VIEWS)
 @pytest.mark.parametrize("after", VIEWS.values(), ids=VIEWS)
 async def test_second_reconcile_of_quorum_status_writes_nothing(

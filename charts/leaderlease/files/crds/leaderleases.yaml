@@ -342,6 +342,22 @@ spec:
                         - rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
                           messageExpression: >-
                             'leaderService.name "' + self + '" is not a valid Service name: use lower-case letters, digits and "-", beginning with a letter and ending with a letter or digit, for example billing-leader'
+                    type:
+                      type: string
+                      enum: [ClusterIP, NodePort, LoadBalancer]
+                      description: 'Type of the Service. Removing it sets ClusterIP. Default: ClusterIP, or the type that somebody else has given the Service.'
+                    annotations:
+                      type: object
+                      maxProperties: 64
+                      additionalProperties: {type: string}
+                      description: Up to 64 annotations of the Service. Those that others have added stay.
+                      x-kubernetes-validations:
+                        - rule: >-
+                            self.all(key, key.indexOf('/') <= 253 &&
+                            key.matches('^(?i)([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[a-z0-9]([-a-z0-9_.]{0,61}[a-z0-9])?$'))
+                          message: 'an annotation has an invalid key: use up to 63 letters, digits, "-", "_" and ".", optionally after a domain of up to 253 characters and "/", for example example.com/scheme'
+                        - rule: self.all(key, !key.startsWith('leaderlease.dev/'))
+                          message: 'annotations that begin with leaderlease.dev/ belong to the operator: remove them'
                     ports:
                       type: array
                       minItems: 1
@@ -367,7 +383,17 @@ spec:
                                 messageExpression: >-
                                   'port name "' + self + '" is not a valid port name: use up to 15 lower-case letters, digits and "-", for example http'
                           port: {type: integer, format: int32, minimum: 1, maximum: 65535, description: 'Port of the Service.'}
-                          targetPort: {type: integer, format: int32, minimum: 1, maximum: 65535, description: 'Port of the leader''s pod. Default: the same as port.'}
+                          targetPort:
+                            x-kubernetes-int-or-string: true
+                            minimum: 1
+                            maximum: 65535
+                            maxLength: 15
+                            pattern: '^([0-9]+-?)*[a-z](-?[a-z0-9])*$'
+                            description: 'Port of the leader''s pod: a number, or the name of a container port with the same protocol. Default: the same as port.'
+                            x-kubernetes-validations:
+                              # Kubernetes 1.29 ignores maxLength for this type, so the whole pattern, or even ==, exceeds its cost limit.
+                              - rule: type(self) in [int] || self.matches('\\D')
+                                message: 'targetPort must be a number without quotes, or the name of a container port, for example http'
                           protocol: {type: string, enum: [TCP, UDP, SCTP], description: 'Protocol of the port. Default: TCP.'}
             status:
               type: object

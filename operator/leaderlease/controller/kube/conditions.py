@@ -93,6 +93,7 @@ class Reason(StrEnum):
     LOCK_DELAY = causes.LOCK_DELAY
     SET_MISMATCH = causes.SET_MISMATCH
     NAME_TAKEN = "NameTaken"
+    PORT_NOT_FOUND = "PortNotFound"
     POD_NOT_READY = "PodNotReady"
     SHARES_LEASE = "SharesLease"
     REVISION_ON_TRIAL = causes.REVISION_ON_TRIAL

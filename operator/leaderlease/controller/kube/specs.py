@@ -25,7 +25,7 @@ class Port(msgspec.Struct, frozen=True, rename="camel"):
 
     name: str
     port: int
-    target_port: int = 0
+    target_port: int | str = 0
     protocol: str = "TCP"
 
 
@@ -34,6 +34,8 @@ class LeaderService(msgspec.Struct, frozen=True):
 
     name: str
     ports: tuple[Port, ...]
+    type: str = ""
+    annotations: dict[str, str] = {}
 
 
 class Requirement(msgspec.Struct, frozen=True):

@@ -1,11 +1,12 @@
-"""Routing to the leader: address families, Service name conflicts, and the order of writes."""
+"""Routing to the leader: address families, named ports, Service name conflicts, and the order of writes."""
 
 import msgspec
 import pytest
 
 from leaderlease.controller.actions import Delete, Label, PatchStatus
-from leaderlease.controller.kube.resource import ENDPOINT_SLICE, SERVICE
-from leaderlease.controller.leases.observed import Foreign
+from leaderlease.controller.kube.pods import pod_of
+from leaderlease.controller.kube.resource import ENDPOINT_SLICE, SERVICE, Json
+from leaderlease.controller.leases.observed import Foreign, Observed
 from leaderlease.controller.leases.plan import is_traffic
 from support.observations import (
     HEALTHY,
@@ -21,6 +22,7 @@ from support.observations import (
     served,
     status,
 )
+from support.refusals import names
 
 ROUTED = {"leaderService": SERVICE_SPEC}
 BOTH = pod(ip="10.0.0.1", ips=("10.0.0.1", "2001:db8::1"))
@@ -87,3 +89,66 @@ def test_service_owned_by_another_lease_is_reported_and_left_unchanged() -> None
     assert condition(seen, "Stalled") == ("True", "NameTaken")
     assert "'orders'" in next(c["message"] for c in status(seen)["conditions"] if c["type"] == "Stalled")
     assert [action for action in plan(seen) if is_traffic(action)] == []
+
+
+NAMED = {
+    "leaderService": {
+        "name": "billing-leader",
+        "ports": [{"name": "web", "port": 80, "targetPort": "http"}, {"name": "admin", "port": 81}],
+    }
+}
+HTTP = {"name": "http", "containerPort": 8080}
+
+
+def led_by(spec: Json, **lease: str) -> Observed:
+    """Return an observation of a Service with a named target port, whose leader's pod has this spec."""
+    found = pod_of({"metadata": {"namespace": "shop", "name": "billing-0", "uid": "uid-billing-0"}, "spec": spec})
+    seen = observed(held(), NAMED | lease, pods=(pod(ports=found.ports),))
+    return seen if lease else served(seen)
+
+
+def slice_ports(seen: Observed) -> dict[str, int]:
+    """Return the planned ports of the EndpointSlice."""
+    (action,) = of(ENDPOINT_SLICE, plan(seen))
+    return {port["name"]: port["port"] for port in action.body["ports"]}
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"containers": [{"name": "a", "ports": [{"containerPort": 1}]}, {"name": "b", "ports": [HTTP]}]},
+        {"containers": [{"name": "a", "ports": [{**HTTP, "containerPort": 1, "protocol": "UDP"}, HTTP]}]},
+        {"initContainers": [{"name": "proxy", "restartPolicy": "Always", "ports": [HTTP]}]},
+        {
+            "initContainers": [{"name": "proxy", "restartPolicy": "Always", "ports": [{**HTTP, "containerPort": 1}]}],
+            "containers": [{"name": "a", "ports": [HTTP]}],
+        },
+    ],
+    ids=["second container", "two protocols", "sidecar", "container before sidecar"],
+)
+def test_named_target_port_is_looked_up_in_the_pod_of_the_leader(spec: Json) -> None:
+    seen = led_by(spec)
+    assert slice_ports(seen) == {"web": 8080, "admin": 81}
+    assert condition(seen, "Ready") == ("True", "LeaderElected")
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"containers": [{"name": "a"}]},
+        {"containers": [{"name": "a", "ports": [{**HTTP, "protocol": "UDP"}]}]},
+        {"initContainers": [{"name": "migrate", "ports": [HTTP]}]},
+    ],
+    ids=["no ports", "other protocol", "init container"],
+)
+def test_port_name_that_the_leader_lacks_is_reported_and_the_other_ports_work(spec: Json) -> None:
+    seen = led_by(spec)
+    assert slice_ports(seen) == {"admin": 81}
+    assert condition(seen, "Ready") == ("False", "PortNotFound")
+    assert condition(seen, "Stalled") == ("", ""), "a rollout may be about to bring the port"
+    names(next(one["message"] for one in status(seen)["conditions"] if one["type"] == "Ready"), "billing-0", "'http'")
+
+
+def test_port_name_is_not_reported_if_no_traffic_is_routed() -> None:
+    assert condition(served(observed(ended(), NAMED)), "Ready")[1] == "NoLeader"
+    assert condition(led_by({}, mode="ObserveOnly"), "Ready")[0] == "True"
