@@ -6,12 +6,14 @@ import pytest
 import yaml
 
 from e2e.harness import kube
-from e2e.harness.work import IMAGE, SERVICE, Caller, Work
+from e2e.harness.work import IMAGE, SERVICE, Caller, Json, Work
 from support.refusals import names
 
 pytestmark = pytest.mark.slow
 
 ROLE = "leaderlease.dev/role"
+STARVED_START_S = 600.0
+"""How long a sidecar with a CPU limit of 10m may take to start."""
 
 
 def roles(work: Work) -> dict[str, str]:
@@ -31,7 +33,7 @@ def test_slow_starting_leader_hands_over_to_ready_pod(work: Work) -> None:
 
 
 def test_sidecar_answers_before_the_application_starts_under_its_lowest_limits(work: Work) -> None:
-    """The postStart hook is a process in the sidecar's container, so it shares these limits."""
+    """The startup probe is a process in the sidecar's container, so it shares these limits."""
     work.declare("20s")
     limits = {"resources-limits-cpu": "50m", "resources-limits-memory": "48Mi"}
     template = work.template(annotations=limits)
@@ -42,10 +44,51 @@ def test_sidecar_answers_before_the_application_starts_under_its_lowest_limits(w
     assert [one["restartCount"] for one in pod["status"]["initContainerStatuses"]] == [0, 0]
 
 
-def test_application_does_not_start_while_its_sidecar_exits_at_the_start(space: str, tmp_path: Path) -> None:
+def start_starved(work: Work) -> None:
+    """Create the pod ``slow``, whose sidecar needs about a minute to start. The pod fails if it asks too early."""
+    work.declare("8s")
+    ask = "import socket; socket.create_connection(('127.0.0.1', 4040))"
+    template = work.template(annotations={"resources-limits-cpu": "10m"}, command=["python3", "-c", ask])
+    template["spec"] |= {"terminationGracePeriodSeconds": 2, "restartPolicy": "Never"}
+    kube.apply(work.pod("slow", template))
+
+
+def test_pod_whose_sidecar_is_still_starting_shows_its_log_and_can_be_evicted(space: str, tmp_path: Path) -> None:
+    work = Work(space, tmp_path)  # the fixture would expect a leader
+    start_starved(work)
+
+    def running() -> list[Json]:
+        statuses = work.pods()[0]["status"].get("initContainerStatuses") or ()
+        return [one for one in statuses if "running" in one["state"]]
+
+    [sidecar] = kube.until("the kubelet shows the sidecar", running)
+    assert (sidecar["started"], sidecar["restartCount"]) == (False, 0)
+    work.kubectl("logs", "slow", "-c", "leaderlease")
+    work.kubectl("patch", "pod", "slow", "--type=merge", "-p", '{"metadata": {"finalizers": ["example.com/keep"]}}')
+    try:
+        work.evict("slow")
+        kube.until("the pod has ended", lambda: work.pods()[0]["status"]["phase"] in ("Succeeded", "Failed"))
+        [application] = work.pods()[0]["status"]["containerStatuses"]
+        assert "containerID" not in application
+    finally:
+        work.kubectl("patch", "pod", "slow", "--type=merge", "-p", '{"metadata": {"finalizers": null}}')
+
+
+def test_starved_sidecar_answers_before_the_application_starts_and_is_not_restarted(space: str, tmp_path: Path) -> None:
+    work = Work(space, tmp_path)  # the fixture would expect a leader
+    start_starved(work)
+    kube.until("it has ended", lambda: work.pods()[0]["status"]["phase"] in ("Succeeded", "Failed"), STARVED_START_S)
+    status = work.pods()[0]["status"]
+    assert (status["phase"], status["initContainerStatuses"][0]["restartCount"]) == ("Succeeded", 0)
+
+
+@pytest.mark.parametrize("limit", ["1", "100m"], ids=["hook", "probe"])
+def test_application_does_not_start_while_its_sidecar_exits_at_the_start(
+    space: str, tmp_path: Path, limit: str
+) -> None:
     work = Work(space, tmp_path)  # the fixture would expect a leader
     work.declare()
-    plain = yaml.safe_dump(work.pod("broken", work.template()))
+    plain = yaml.safe_dump(work.pod("broken", work.template(annotations={"resources-limits-cpu": limit})))
     injected = yaml.safe_load(kube.kubectl("create", "--dry-run=server", "-o=yaml", "-f", "-", stdin=plain))
     injected["spec"]["initContainers"][0]["args"].append("--no-such-flag")
     metadata = {key: injected["metadata"][key] for key in ("labels", "annotations")}

@@ -4,7 +4,6 @@ The applications have the default settings, and give the sidecar no proof that t
 """
 
 import itertools
-import json
 
 import pytest
 
@@ -31,12 +30,6 @@ ENDINGS = {
 """The options of ``kubectl delete`` (None for an eviction), the grace period, and the container's fields."""
 
 
-def _evict(work: Work, pod: str) -> None:
-    body = work.folder.parent / "eviction.json"
-    body.write_text(json.dumps(work.body("policy/v1", "Eviction", pod)))
-    kube.kubectl("create", "--raw", f"/api/v1/namespaces/{work.space}/pods/{pod}/eviction", "-f", str(body))
-
-
 @pytest.mark.parametrize(("ending", "application"), first_in_ci(itertools.product(ENDINGS, APPLICATIONS)))
 def test_no_pod_works_beside_the_job_of_a_pod_that_ends(work: Work, ending: str, application: str) -> None:
     options, grace_s, hook = ENDINGS[ending]
@@ -46,7 +39,7 @@ def test_no_pod_works_beside_the_job_of_a_pod_that_ends(work: Work, ending: str,
     work.declare("20s")
     job = work.start(template)
     if options is None:
-        _evict(work, job.pod)
+        work.evict(job.pod)
     else:
         work.kubectl("delete", "pod", job.pod, "--wait=false", *options)
     after = work.next_job(after=job)

@@ -126,6 +126,11 @@ class Work:
         """Return the application's pods, including terminating ones."""
         return list(kube.get("pods", "-n", self.space, "-l", "app=app") or ())
 
+    def evict(self, pod: str) -> None:
+        """Evict a pod, and return without waiting for its end."""
+        path = f"/api/v1/namespaces/{self.space}/pods/{pod}/eviction"
+        kube.kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(self.body("policy/v1", "Eviction", pod)))
+
     def wait_ready(self, replicas: int) -> None:
         """Wait until there are exactly ``replicas`` pods, and all are ready."""
 

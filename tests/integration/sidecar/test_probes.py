@@ -25,9 +25,9 @@ from support.waiting import PATIENCE_S, until
 
 
 def start_hook(pod_port: int, **annotations: str) -> subprocess.Popen[str]:
-    """Start the ``postStart`` hook of a pod with this ``pod-port``, as the kubelet does."""
-    pod = inject(pods.make(pod_port=str(pod_port), **annotations), pods.INJECTION)
-    command = pods.sidecar(pod)["lifecycle"]["postStart"]["exec"]["command"]
+    """Start the ``postStart`` hook or the startup probe of a pod with this ``pod-port``, as the kubelet does."""
+    ours = pods.sidecar(inject(pods.make(pod_port=str(pod_port), **annotations), pods.INJECTION))
+    command = (ours.get("startupProbe") or ours["lifecycle"]["postStart"])["exec"]["command"]
     return subprocess.Popen(command, env={"PATH": str(Path(sys.executable).parent)}, stderr=subprocess.PIPE, text=True)
 
 
@@ -37,9 +37,12 @@ def outcome(hook: subprocess.Popen[str]) -> tuple[int, int]:
     return hook.returncode, len(errors.splitlines())
 
 
-def test_start_hook_waits_for_the_sidecar_but_not_for_a_quorum(sidecars: Sidecars) -> None:
+@pytest.mark.parametrize(
+    "limit", [pytest.param("1", id="hook"), pytest.param("10m", id="probe", marks=pytest.mark.slow)]
+)
+def test_start_hook_waits_for_the_sidecar_but_not_for_a_quorum(sidecars: Sidecars, limit: str) -> None:
     pod_port, nowhere = free_ports(2)
-    hook = start_hook(pod_port)
+    hook = start_hook(pod_port, resources_limits_cpu=limit)
     sidecars.start("pod-a", "starting", "--listen-pod", f":{pod_port}", "--endpoints", f"127.0.0.1:{nowhere}")
     assert outcome(hook) == (0, 0)
 

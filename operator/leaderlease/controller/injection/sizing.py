@@ -173,6 +173,14 @@ def fit(
     return found, [*warnings, *_warn_if_burstable(spec, found, usual, needs)]
 
 
+def cpu_limit(spec: Json, resources: Json, policies: Policies) -> float:
+    """Return how many millicores a sidecar with these resources may use in this pod, or infinity."""
+    own = _amount(resources, "limits", "cpu")
+    if own is None:
+        own = _bounds(spec, "cpu", policies, is_demanded=False).default
+    return min(own or math.inf, _amount(spec.get("resources"), "limits", "cpu") or math.inf)
+
+
 def kept_reservation(spec: Json) -> Json:
     """Return the fields of a pod spec without the sidecar that must change so that the sidecar lowers no request.
 

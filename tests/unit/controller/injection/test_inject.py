@@ -6,6 +6,7 @@ import pytest
 
 from leaderlease.controller.injection.inject import Injection, inject, patch, stand_by
 from leaderlease.controller.injection.parameters import check_defaults, read_parameters
+from leaderlease.controller.injection.sizing import Policies
 from leaderlease.controller.kube.pods import sidecar_state
 from leaderlease.conventions.sidecar import PORT_API
 from support.pods import CA, INJECTION, Pod, flags, make, sidecar, variables
@@ -203,12 +204,38 @@ def test_host_network_pod_is_injected_when_it_opts_in() -> None:
     assert sidecar(inject(pod, INJECTION))["name"] == "leaderlease"
 
 
-def test_only_a_pod_on_the_host_network_also_waits_for_a_startup_probe() -> None:
-    """There, the hook can end before the sidecar has found that another pod has its ports."""
-    ours = sidecar(inject(make("billing", {"hostNetwork": True}, host_network="true"), INJECTION))
-    assert ours["startupProbe"]["exec"] == ours["lifecycle"]["postStart"]["exec"]
-    assert ours["startupProbe"]["initialDelaySeconds"] == 1
-    assert "startupProbe" not in sidecar(inject(make(), INJECTION))
+def waits_with(pod: Pod, *limit_ranges: Pod) -> set[str]:
+    """Return what holds back the containers of a pod until its sidecar answers."""
+    ours = sidecar(inject(pod, INJECTION, read_parameters(pod, policies=Policies(limit_ranges))))
+    return {"startupProbe", "postStart"} & {*ours, *ours.get("lifecycle", ())}
+
+
+def test_pod_on_the_host_network_waits_for_a_delayed_startup_probe() -> None:
+    """There, a hook could end before the sidecar has found that another pod has its ports."""
+    pod = make("billing", {"hostNetwork": True}, host_network="true")
+    assert waits_with(pod) == {"startupProbe"}
+    assert sidecar(inject(pod, INJECTION))["startupProbe"]["initialDelaySeconds"] == 1
+
+
+@pytest.mark.parametrize(("limit", "wait"), [("10m", "startupProbe"), ("199m", "startupProbe"), ("0.2", "postStart")])
+def test_sidecar_with_a_low_cpu_limit_has_a_startup_probe_instead_of_the_hook(limit: str, wait: str) -> None:
+    """While a hook waits, the kubelet neither shows the log nor stops the pod."""
+    limit_range = {"spec": {"limits": [{"type": "Container", "default": {"cpu": limit}}]}}
+    assert waits_with(make(resources_limits_cpu=limit)) == {wait}
+    assert waits_with(make(resources_limits_cpu=limit, lease_endpoint="shop/lock", pass_through="false")) == {wait}
+    assert waits_with(make("billing", {"resources": {"limits": {"cpu": limit}}})) == {wait}
+    assert waits_with(make(), limit_range) == {wait}
+    assert waits_with(make(resources_limits_cpu="1"), limit_range) == {"postStart"}
+
+
+def test_sidecar_without_a_cpu_limit_has_no_startup_probe() -> None:
+    """The probe would delay the application by one of the kubelet's periods."""
+    assert waits_with(make()) == waits_with(make(resources_limits_cpu="0")) == {"postStart"}
+
+
+def test_sidecar_with_a_startup_probe_keeps_its_stop_hook() -> None:
+    slow, usual = (sidecar(inject(pod, INJECTION)) for pod in (make(resources_limits_cpu="10m"), make()))
+    assert slow["lifecycle"] == {"preStop": usual["lifecycle"]["preStop"]}
 
 
 def test_json_patch_transforms_original_pod_into_injected_pod() -> None:

@@ -46,3 +46,4 @@ def test_pod_without_istio_gets_no_exclusion_annotation() -> None:
 def test_start_hook_does_not_need_a_proxy_that_starts_after_it(annotations: dict[str, str]) -> None:
     """A mesh sends the kubelet's requests to its proxy, and no ordinary container starts before this hook ends."""
     assert sidecar(inject(make(**annotations), INJECTION))["lifecycle"]["postStart"].keys() == {"exec"}
+    assert "exec" in sidecar(inject(make(**annotations, resources_limits_cpu="50m"), INJECTION))["startupProbe"]
