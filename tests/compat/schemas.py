@@ -14,6 +14,8 @@ LOWER_BOUNDS = {"minimum": -math.inf, "minLength": 0, "minItems": 0}
 UPPER_BOUNDS = ("maximum", "maxLength", "maxItems")
 RESTRICTIONS = ("pattern", "format", "uniqueItems")
 """Schema keywords that a later version may remove, but must not add or change."""
+OF_STRINGS = ("pattern", "minLength", "maxLength")
+"""Schema keywords that restrict no value of another type."""
 BEHAVIOUR = ("default", "x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type")
 """Schema keywords that a later version may add, but must not remove or change."""
 KEYWORDS = ("type", "enum", "required", "additionalProperties", *LOWER_BOUNDS, *UPPER_BOUNDS, *RESTRICTIONS, *BEHAVIOUR)
@@ -75,8 +77,10 @@ def _keywords_narrowed(old: dict[str, Any], new: dict[str, Any], where: str) -> 
         *(key for key, lowest in LOWER_BOUNDS.items() if key in new and new[key] > old.get(key, lowest)),
         *(key for key in UPPER_BOUNDS if key in new and new[key] < old.get(key, math.inf)),
     ]
+    had_strings = not _types(old) or "string" in _types(old)
     for key in keys:
-        yield where, f"{key} is {new.get(key)!r} now, not {old.get(key)!r}"
+        if had_strings or key not in OF_STRINGS:
+            yield where, f"{key} is {new.get(key)!r} now, not {old.get(key)!r}"
 
 
 def _types(schema: dict[str, Any]) -> set[str]:
