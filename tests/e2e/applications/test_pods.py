@@ -145,6 +145,25 @@ def test_leader_loses_the_lease_when_its_pod_labels_no_longer_match(work: Work) 
     assert after.pod not in roles(work)
 
 
+def test_named_target_port_reaches_a_new_leader_that_listens_on_another_number(work: Work) -> None:
+    ports = [{"name": "http", "port": 80, "targetPort": "web"}]
+    work.declare(leaderService={**SERVICE, "type": "NodePort", "ports": ports})
+
+    def pod(name: str, port: int) -> Json:
+        probe = {"tcpSocket": {"port": port}, "periodSeconds": 1}
+        named = [{"name": "web", "containerPort": port}]
+        return work.pod(name, work.template({"PORT": port}, ports=named, readinessProbe=probe))
+
+    kube.apply(pod("first", 8080))
+    job = work.next_job()
+    caller = Caller(work.space, work.folder)
+    assert caller.wait_steady() == "first"
+    kube.apply(pod("second", 9090))
+    work.wait_ready(2)
+    work.kubectl("delete", "pod", "first")
+    assert work.next_job(after=job).pod == caller.wait_steady() == "second"
+
+
 def test_pod_copies_created_by_kubectl_debug_start_but_never_become_leader(work: Work) -> None:
     """The copied pods are not elected even though any pod may hold the lease and it is vacant for a while."""
     work.declare(candidates={})
