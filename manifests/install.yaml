@@ -1579,6 +1579,51 @@ webhooks:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods/eviction], operations: [CREATE], scope: Namespaced}
     clientConfig:
       service: {name: leaderlease-webhook, namespace: leaderlease-system, path: /mutate, port: 443}
+  # Wraps the program of a singleton. No namespace is excluded, because a pod without its wrapper would work unelected.
+  - name: singleton.leaderlease.dev
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Fail
+    timeoutSeconds: 5
+    objectSelector:
+      matchExpressions:
+        - {key: leaderlease.dev/singleton, operator: Exists}
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}
+    matchConditions:
+      - name: is-not-wrapped
+        expression: "!object.spec.?containers.orValue([]).exists(c, c.?command[?0].orValue('') == '/leaderlease/ld.so')"
+    clientConfig:
+      service: {name: leaderlease-webhook, namespace: leaderlease-system, path: /singleton, port: 443}
+  # Reviews the workloads of singletons. No other workload matches the conditions, so it does not need the operator.
+  - name: workloads.leaderlease.dev
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Fail
+    timeoutSeconds: 5
+    rules:
+      - {apiGroups: [apps], apiVersions: [v1], resources: [deployments, statefulsets, daemonsets], operations: [CREATE, UPDATE], scope: Namespaced}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs], operations: [CREATE, UPDATE], scope: Namespaced}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [jobs], operations: [CREATE], scope: Namespaced}
+    matchConditions:
+      # The label also counts if it is misplaced or misspelt. A Job that is started by hand needs only the marker.
+      - name: has-label
+        expression: >-
+          [object, oldObject].exists(w, w != null &&
+            [w.?metadata, w.?spec.?template.?metadata, w.?spec.?jobTemplate.?metadata, w.?spec.?jobTemplate.?spec.?template.?metadata].exists(m,
+              [m.?labels, m.?annotations].exists(keys,
+                keys.orValue({}).exists(key, key.matches('(?i)^leader-?leases?[.][a-z.]+/sin'))))) ||
+          object.?metadata.?annotations[?'cronjob.kubernetes.io/instantiate'].hasValue() &&
+            object.?spec.?template.?spec.?containers.orValue([]).exists(c, c.?command[?0].orValue('') == '/leaderlease/run')
+      - name: changes-template-or-label
+        expression: >-
+          oldObject == null ||
+          object.?spec.?template != oldObject.?spec.?template ||
+          object.?spec.?jobTemplate != oldObject.?spec.?jobTemplate ||
+          object.metadata.?labels[?'leaderlease.dev/singleton'].hasValue() &&
+            !oldObject.metadata.?labels[?'leaderlease.dev/singleton'].hasValue()
+    clientConfig:
+      service: {name: leaderlease-webhook, namespace: leaderlease-system, path: /singleton, port: 443}
   # Keeps the replicas of the nodes when a manifest with another number is applied: by GitOps tools, or a rollback.
   - name: replicas.leaderlease.dev
     admissionReviewVersions: [v1]

@@ -1,4 +1,4 @@
-# The admission policies for spec.replaces of a LeaderLease. They need Kubernetes 1.30, and serve all installations of a cluster.
+# The admission policies for spec.replaces of a LeaderLease, and for singletons. They need Kubernetes 1.30, and serve all installations of a cluster.
 # The chart's copy is rendered from this file. Without the chart: kubectl apply -f manifests/seal-policy.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -79,3 +79,33 @@ metadata:
 spec:
   policyName: deletions.leaderlease.dev
   validationActions: [Warn]
+---
+# Without the webhook, as after an uninstallation or a rollback, the label alone would let every pod run the program.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: singletons.leaderlease.dev
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: leaderlease.dev/singleton, operator: Exists}
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}
+  validations:
+    - expression: object.spec.containers.exists(c, c.?command[?0].orValue('') in ['/leaderlease/run', '/leaderlease/ld.so'])
+      reason: Forbidden
+      message: >-
+        this pod has the label leaderlease.dev/singleton, but no webhook has wrapped its program, so it would work beside
+        the others. Install LeaderLease with its webhook. For a release that does not know this label, begin the command with
+        /leaderlease/run, and add the label leaderlease.dev/inject with the same value. Without LeaderLease, scale to 0,
+        remove the label, and use one replica
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: singletons.leaderlease.dev
+spec:
+  policyName: singletons.leaderlease.dev
+  validationActions: [Deny]

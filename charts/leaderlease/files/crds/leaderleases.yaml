@@ -409,7 +409,7 @@ spec:
                     podName: {type: string, description: 'Name of the leader''s pod.'}
                     podUID: {type: string, description: 'UID of the leader''s pod.'}
                     nodeName: {type: string, description: 'Kubernetes node of the leader''s pod.'}
-                cause: {type: string, description: 'Why nobody leads, or why the leader is unknown, such as LabelTypo or NoMajority. The conditions have the details. Absent while there is a leader, unless its application has exited or cannot start.'}
+                cause: {type: string, description: 'Why nobody leads, or why the leader is unknown, such as LabelTypo or NoMajority. The conditions have the details. Absent while there is a leader, unless its application has exited or cannot start, or a singleton is not ready.'}
                 term: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Term of the latest grant, which is the fencing token. It never falls, so it is above the term of the holder while terms repeat.'}
                 repeatedTerm: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Highest term from before the quorum began to repeat terms, as after a restore of its disks. Absent unless the condition TermsRepeat is true.'}
                 acquireTime: {type: string, format: date-time, description: 'Time of the grant. Absent while there is no holder.'}
@@ -442,6 +442,22 @@ spec:
                       acquireTime: {type: string, format: date-time, description: 'Time of the grant.'}
                       endTime: {type: string, format: date-time, description: 'End of the term. Absent for the current term, and if the time is unknown, as after an outage.'}
                       reason: {type: string, description: 'Reason for the end: Released, Expired, Revoked, Transferred, or Unknown if the operator did not see it.'}
+                revisions:
+                  type: array
+                  maxItems: 32
+                  description: Trials of a singleton's pod templates. Those that have pods come first.
+                  x-kubernetes-list-type: atomic
+                  items:
+                    type: object
+                    required: [name, verdict]
+                    properties:
+                      name: {type: string, description: 'Name of the ReplicaSet, or hash of the template.'}
+                      workload: {type: string, description: 'For example deployment/cache.'}
+                      verdict: {type: string, description: 'Untried, OnTrial, Proven or Failed.'}
+                      reason: {type: string, description: 'Why it has failed: Exited or TimedOut.'}
+                      pod: {type: string, description: 'Pod of the latest trial.'}
+                      term: {type: integer, format: int64, description: 'Term of that trial.'}
+                      since: {type: string, format: date-time, description: 'Start or end of that trial.'}
                 quorum:
                   type: object
                   description: State of the quorum that grants this lease. While it has a majority, this lags behind the LeaderQuorum by up to 6 minutes.
