@@ -46,6 +46,8 @@ SEALS = {
     "finalizer": Row("leaderleases", ("patch",), (), (POLICY, MANAGER)),
 }
 """The writes for ``replaces``, which are requests of the package ``seals`` and not actions."""
+REQUESTS = {"transfer": Row("leaderleases", ("patch",), ("Merge",), (POLICY, MANAGER, RESTORE))}
+"""The removal of a request for a handover, which ``test_team.py`` tests."""
 INSTALLATION = {
     "quorum": Row(
         "leaderquorums", ("create", "patch"), ("Apply", "Merge"), (POLICY, MUTATION, MANAGER, DELETION, RESTORE)

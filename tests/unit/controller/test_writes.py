@@ -6,9 +6,9 @@ from pathlib import Path
 import yaml
 
 from leaderlease.controller.actions import Action, QuorumAction
-from support.writes import INSTALLATION, SEALS, STRAYS, TENANT
+from support.writes import INSTALLATION, REQUESTS, SEALS, STRAYS, TENANT
 
-ROWS = [*TENANT.values(), *STRAYS.values(), *SEALS.values(), *INSTALLATION.values()]
+ROWS = [*TENANT.values(), *STRAYS.values(), *SEALS.values(), *REQUESTS.values(), *INSTALLATION.values()]
 MANIFEST = Path(__file__).parents[3] / "manifests" / "install.yaml"
 NEVER_REQUESTED = {("endpointslices/restricted", "create")}
 """OpenShift checks this permission when an EndpointSlice is written."""

@@ -8,6 +8,7 @@ from pathlib import Path
 from leaderlease import controller
 from leaderlease.controller.kube.conditions import ConditionType, Reason
 from leaderlease.controller.kube.endpoint_names import SealReason
+from leaderlease.controller.leases.transfer import Outcome
 from leaderlease.errors import CauseCode
 from support.manual import DOCS
 
@@ -33,7 +34,7 @@ def quoted(*pages: str) -> set[str]:
 
 
 def test_manual_explains_every_condition_and_reason_of_the_operator() -> None:
-    assert {*ConditionType, *Reason, *SealReason} - quoted(*PAGES) == set()
+    assert {*ConditionType, *Reason, *SealReason, *Outcome} - quoted(*PAGES) == set()
 
 
 def test_manual_explains_every_event_of_the_operator() -> None:
