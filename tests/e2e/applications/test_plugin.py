@@ -125,6 +125,21 @@ def test_rights_come_from_rbac_and_no_secret_is_read(
 
 
 @pytest.mark.slow
+def test_admin_of_a_namespace_operates_its_leases_and_no_others(deploy: Deploy, space: str, tmp_path: Path) -> None:
+    app = deploy()
+    leader = app.leader()
+    successor = min({pod["metadata"]["name"] for pod in app.pods()} - {leader.pod})
+    with plugin.user("owner", space, tmp_path, owns_namespace=True) as owner:
+        run = partial(plugin.run, user=owner)
+        kube.until("the list names the holder", lambda: leader.pod in run("get").out)
+        assert run("why", "app").code == 0
+        assert json.loads(run("transfer", "app", "--to", successor, "-o", "json").out)["to"] == successor
+        assert app.journal.next_reign(leader.term).pod == successor
+        refused(run("get", "-A"), 77, (owner.name, "list leaderleases"))
+        refused(run("transfer", f"{kube.NAMESPACE}/operator"), 77, (owner.name, kube.NAMESPACE))
+
+
+@pytest.mark.slow
 def test_commands_that_the_errors_print_grant_the_missing_rights(space: str, tmp_path: Path) -> None:
     bindings = []
     with plugin.user("newcomer", space, tmp_path) as newcomer:

@@ -43,13 +43,16 @@ def run(*arguments: str, user: User | None = None, programs: Path = PROGRAMS) ->
 
 
 @contextmanager
-def user(name: str, space: str, folder: Path, *, role: str = "", views_namespace: bool = False) -> Iterator[User]:
+def user(
+    name: str, space: str, folder: Path, *, role: str = "", views_namespace: bool = False, owns_namespace: bool = False
+) -> Iterator[User]:
     """Yield a new user whose context has the namespace ``space``, and remove its bindings afterwards.
 
     Args:
         folder: Where the kubeconfig is written.
         role: ``VIEWER`` or ``ADMINISTRATOR``, which is granted as the manual says.
         views_namespace: Whether the user gets Kubernetes' role ``view`` in ``space``.
+        owns_namespace: Whether the user gets ``admin`` there.
     """
     kube.kubectl("create", "serviceaccount", name, "-n", space)
     made = User(f"system:serviceaccount:{space}:{name}", folder / f"{name}.kubeconfig")
@@ -60,8 +63,9 @@ def user(name: str, space: str, folder: Path, *, role: str = "", views_namespace
     binding = f"{space}-{name}"
     subject = f"--user={made.name}"
     try:
-        if views_namespace:
-            kube.kubectl("create", "rolebinding", binding, "-n", space, "--clusterrole=view", subject)
+        if views_namespace or owns_namespace:
+            granted = "admin" if owns_namespace else "view"
+            kube.kubectl("create", "rolebinding", binding, "-n", space, f"--clusterrole={granted}", subject)
             wait_until_allowed(made, "list", "leaderleases.leaderlease.dev", "-n", space)
         if role:
             kube.kubectl("create", "clusterrolebinding", binding, f"--clusterrole={QUORUM_READER}", subject)

@@ -30,7 +30,7 @@ Draw = Callable[[Table, int], list[str]]
 
 def lease_table(name: str = "production/billing", holder: str = PODS[0]) -> Table:
     now_ms = int(time.time() * 1000)
-    return leases._table([LeaseInfo(name, "held", Holder(holder, "", ""), TERM, 3_000, 2_000, now_ms, PODS[1:])])
+    return leases.lease_table([LeaseInfo(name, "held", Holder(holder, "", ""), TERM, 3_000, 2_000, now_ms, PODS[1:])])
 
 
 def serving_node(name: str, endpoint: str, **fields: object) -> MemberRow:

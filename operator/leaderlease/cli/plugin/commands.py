@@ -4,14 +4,14 @@ import asyncio
 import contextlib
 import dataclasses
 import os
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import Any, Final
 
 import click
 
 from leaderlease import cli
 from leaderlease.base.parsing.names import parse_lease, split_part
-from leaderlease.base.parsing.values import refuse
+from leaderlease.base.parsing.values import plain_line, refuse
 from leaderlease.cli import leases, types
 from leaderlease.cli import quorum as cli_quorum
 from leaderlease.cli import status as cli_status
@@ -22,9 +22,11 @@ from leaderlease.cli.output import show
 from leaderlease.cli.plugin.access import connect
 from leaderlease.cli.plugin.adopt import adopt_workload, manifest
 from leaderlease.cli.plugin.advice import Adviser
-from leaderlease.cli.plugin.kubectl import NAMESPACE_DEFAULT, Forbidden, KubectlError, NotFound
+from leaderlease.cli.plugin.copies import show_copies
+from leaderlease.cli.plugin.kubectl import NAMESPACE_DEFAULT, Forbidden, KubectlError, NotFound, also_without_nodes
 from leaderlease.cli.plugin.quorums import DEFAULT, LEASES, choose_quorum
 from leaderlease.cli.plugin.settings import Settings, shared_options
+from leaderlease.cli.plugin.transfer import transfer_by_operator
 from leaderlease.cli.plugin.why import explain_in_cluster
 from leaderlease.cli.ui import command as cli_ui
 from leaderlease.cli.ui.table import FirstStep
@@ -93,6 +95,18 @@ def _call(command: click.Command, about: str = "", *, is_administrator: bool = F
 
 
 @contextlib.contextmanager
+def _if_forbidden(instead: Callable[[], Coroutine[Any, Any, None]]) -> Iterator[None]:
+    """Use the LeaderLease if the user may not reach the nodes. Its copy must not hide that a quorum is down or slow."""
+    try:
+        yield
+    except Forbidden as nodes:
+        try:
+            asyncio.run(instead())
+        except Forbidden as refusal:
+            raise also_without_nodes(refusal, nodes) from None
+
+
+@contextlib.contextmanager
 def _lease(settings: Settings, text: str, parse: Callable[[str], str] = parse_lease) -> Iterator[str]:
     """Yield the stored name of a lease. If the command fails, and the user may have meant SET/KEY, say so."""
     text = asyncio.run(settings.full_name(text))
@@ -153,7 +167,8 @@ def get(settings: Settings, name: str | None, is_watching: bool) -> None:
     """Show the lease NAME, or list the leases of the namespace.
 
     For NAME, a majority of the nodes answers. The list and the changes of --watch come from one node and can be
-    out of date. WAITING has the candidates of all nodes that answer.
+    out of date. WAITING has the candidates of all nodes that answer. With rights in one namespace only, the answer
+    comes from the status of its LeaderLeases.
 
     For a set of keys or shards, NAME lists the held leases, and NAMESPACE/NAME/ also the vacant ones and the seats.
     Scheduled jobs follow in a second table, with their latest period, its result and the latest success.
@@ -163,12 +178,16 @@ def get(settings: Settings, name: str | None, is_watching: bool) -> None:
     kubectl leaderlease get billing -n shop -w
     """
     if name is not None:
-        with _lease(settings, name, types.LEASE_OR_PARTS) as lease:
+        with (
+            _lease(settings, name, types.LEASE_OR_PARTS) as lease,
+            _if_forbidden(lambda: show_copies(settings, lease, is_watching=is_watching)),
+        ):
             _call(leases.get, lease, name=lease, is_watching=is_watching)
         return
     namespace = asyncio.run(settings.chosen_namespace())
     prefix = namespace and f"{namespace}/"
-    _call(leases.get, prefix, name=None, prefix=prefix, is_watching=is_watching)
+    with _if_forbidden(lambda: show_copies(settings, None, is_watching=is_watching)):
+        _call(leases.get, prefix, name=None, prefix=prefix, is_watching=is_watching)
 
 
 @root.command(short_help=cli.COMMANDS["why"].summary)
@@ -253,17 +272,20 @@ def status() -> None:
 @click.argument("name")
 @shared_options
 @click.pass_obj
-def transfer(settings: Settings, /, name: str, **given: Any) -> None:
+def transfer(settings: Settings, name: str, successor: str, wait_s: float) -> None:
     """Ask the holder of the lease NAME to step down, and wait until another candidate holds it.
 
-    This needs the administrator's Role. The holder finishes its work first, so it decides how long this takes. The exit
-    codes are those of `leaderlease transfer`.
+    This needs the right to edit the LeaderLease, or the administrator's Role. The holder finishes its work first, so it
+    decides how long this takes. The exit codes are those of `leaderlease transfer`.
 
     \b
     kubectl leaderlease transfer billing -n shop --to billing-1
     """
-    with _lease(settings, name) as lease:
-        _call(leases.transfer, lease, is_administrator=True, name=lease, **given)
+    with (
+        _lease(settings, name) as lease,
+        _if_forbidden(lambda: transfer_by_operator(settings, lease, plain_line(successor), wait_s)),
+    ):
+        _call(leases.transfer, lease, is_administrator=True, name=lease, successor=successor, wait_s=wait_s)
 
 
 @root.command(

@@ -216,6 +216,11 @@ def error_of(messages: str) -> KubectlError:
     return KubectlError(f"kubectl: {text}")
 
 
+def also_without_nodes(refusal: Forbidden, nodes: KubectlError) -> Forbidden:
+    """Return the error for a user who can use neither a LeaderLease nor the nodes."""
+    return Forbidden(f"{refusal}; and the nodes cannot be asked: {nodes}")
+
+
 def _forbidden(parts: dict[str, str]) -> Forbidden:
     resource = ".".join(filter(None, (parts["resource"], parts["group"])))
     name = f' "{parts["name"]}"' if parts["name"] else ""

@@ -96,7 +96,7 @@ def shared_options[Command: Callable[..., Any]](command: Command) -> Command:
             "timeout_s",
             type=types.seconds(TIMEOUT_MIN_S, TIMEOUT_MAX_S),
             metavar="TIME",
-            help=f"Time to wait for a node's connection, and for its answer.  [default: {TIMEOUT_DEFAULT}]",
+            help=f"Time to wait for a node or the operator to answer.  [default: {TIMEOUT_DEFAULT}]",
         ),
     )[::-1]:
         command = option(command)

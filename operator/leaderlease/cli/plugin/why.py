@@ -18,7 +18,15 @@ from msgspec.structs import replace
 from leaderlease.base.parsing.names import split_part
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.lease_facts import ask_nodes
-from leaderlease.cli.plugin.kubectl import BadSettings, Forbidden, Kubectl, KubectlError, NoQuorum, NotFound
+from leaderlease.cli.plugin.kubectl import (
+    BadSettings,
+    Forbidden,
+    Kubectl,
+    KubectlError,
+    NoQuorum,
+    NotFound,
+    also_without_nodes,
+)
 from leaderlease.cli.plugin.quorums import DEFAULT, LEASES, QUORUMS
 from leaderlease.controller.kube.conditions import FALSE, TRUE, ConditionType, Reason
 from leaderlease.controller.kube.endpoint_names import SealReason
@@ -82,7 +90,7 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
         facts = await _from_nodes(connect, quorum, name)
     except KubectlError as error:
         if isinstance(resources, Forbidden):
-            raise Forbidden(f"{resources}; and the nodes cannot be asked: {error}") from None
+            raise also_without_nodes(resources, error) from None
         if isinstance(error, BadSettings) or (is_chosen and not isinstance(error, Forbidden)):
             raise
         lease = _copied_lease(status, spec, pods)
@@ -169,7 +177,7 @@ def _copied_lease(status: LeaseStatus, spec: LeaseSpec | None, pods: list[Pod]) 
     return LeaseFacts(
         spec=declared if status.observed_generation else None,
         holder=Leader(holder.identity, holder.pod_uid) if holder else None,
-        term=status.history[0].term if status.repeated_term and status.history else status.term or 0,
+        term=status.current_term,
         is_in_lock_delay=reported is not None and reported.reason == causes.LOCK_DELAY,
         is_copy=True,
     )
