@@ -57,6 +57,8 @@ class Container:
         [self.spec] = inject(make("billing", {"containers": [marked]}), INJECTION)["spec"]["containers"]
         self.state = State(f"{directory}/{singleton.PROBE}")
         self.environment = {"PATH": os.defpath, singleton.VARIABLE_ADDRESS: ADDRESS}
+        own = (singleton.VARIABLE_STOP_SIGNAL,)
+        self.environment |= {one["name"]: one["value"] for one in self.spec["env"] if one["name"] in own}
 
     def words(self, command: list[str]) -> list[str]:
         """Return a command of the container for this machine."""

@@ -11,7 +11,7 @@ from functools import partial
 
 from leaderlease.conventions.singleton import VARIABLE_ADDRESS
 from leaderlease.run.singleton.isolation import ignore_image, program_environment
-from leaderlease.run.singleton.state import STARTING, State
+from leaderlease.run.singleton.state import State
 
 
 def main(script: str, *argv: str) -> int:
@@ -20,7 +20,7 @@ def main(script: str, *argv: str) -> int:
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
         signal.signal(number, lambda received, _frame: sys.exit(128 + received))
     state = State(script)
-    state.report(STARTING)
+    state.reset()
     environment = program_environment()
     ignore_image()
 

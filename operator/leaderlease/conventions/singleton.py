@@ -22,7 +22,8 @@ PROBE: Final = "probe.pyc"
 STATE: Final = "state"
 """The folder of the copy on which a memory volume is mounted."""
 VARIABLE_ADDRESS: Final = "LEADERLEASE_POD_IP"
-STANDBY_READY: Final = "ready"
+VARIABLE_STOP_SIGNAL: Final = "LEADERLEASE_STOP_SIGNAL"
+"""The variable of ``leaderlease run --stop-signal``."""
 
 
 def command(script: str, directory: str = DIRECTORY) -> list[str]:

@@ -50,6 +50,7 @@ class RunConfig:
         is_quiet: Whether to print only errors.
         outer_runs: The ``leaderlease run`` processes that enclose this process.
         ending_signals: The signals that make the wrapper exit while CMD is not running.
+        stop_signal: What CMD gets when its term ends. For the wrapper, it means the same as SIGTERM.
     """
 
     argv: tuple[str, ...]
@@ -66,7 +67,8 @@ class RunConfig:
     state: State | None = None
     is_quiet: bool = False
     outer_runs: nesting.OuterRuns = field(default_factory=nesting.OuterRuns)
-    ending_signals: frozenset[signal.Signals] = signals.ENDING
+    ending_signals: frozenset[int] = signals.ENDING
+    stop_signal: int = signal.SIGTERM
 
 
 def check_run_config(config: RunConfig) -> None:

@@ -82,6 +82,31 @@ def kill_below(pid: int) -> Sweep:
     return Sweep(has_killed, next(filter(is_running, spared), 0))
 
 
+def has_child_in_group(group: int) -> bool:
+    """Return whether a child of this process is in a process group, and has not exited.
+
+    Unlike a scan, this cannot miss an orphan while it is adopted. Without ``WEXITED``, the kernel counts no zombies.
+    """
+    try:
+        os.waitid(os.P_PGID, group, os.WSTOPPED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return False
+    return True
+
+
+def ignoring(pid: int, number: int) -> set[int]:
+    """Return the descendants of a process on which a signal would have no effect."""
+    found = set()
+    for one in _find_descendants(pid, _find()):
+        with contextlib.suppress(OSError):
+            lines = (line.partition(":\t") for line in (PROC / f"{one}/status").read_text(errors="replace").split("\n"))
+            masks = ("SigBlk", "SigIgn", "SigCgt")
+            ways = {name for name, _, mask in lines if name in masks and int(mask, 16) >> (number - 1) & 1}
+            if "SigIgn" in ways or (number == signal.SIGWINCH and not ways):
+                found.add(one)
+    return found
+
+
 def is_running(pid: int) -> bool:
     """Return whether a process still has a thread. The kernel refuses signals for another user's zombie, too."""
     try:

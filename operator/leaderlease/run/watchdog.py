@@ -2,7 +2,8 @@
 
 - A deadline applies until it is replaced. The watchdog can kill CMD in time even if the wrapper is blocked, paused or
   dead.
-- No process that CMD started outlives CMD, the lease or the wrapper.
+- No process that CMD started outlives the lease or the wrapper. None outlives CMD either, unless CMD was asked to stop:
+  a shell exits at once, while the program in its process group still saves its data.
 - CMD's exit is reported only when none of its processes remains, so the release always comes later. A process that
   the watchdog may not kill is reported first, and then nobody releases the lease.
 - The watchdog contacts no node while any process of CMD remains, so no connection can delay a signal.
@@ -28,7 +29,15 @@ from typing import Final, NoReturn
 from leaderlease.errors import ConfigError
 from leaderlease.run.deadlines import Deadlines
 from leaderlease.run.messages import MESSAGE_BYTES_MAX, boot_ms
-from leaderlease.run.processes import WATCHDOG_NAME, check_proc, children, is_running, kill_below
+from leaderlease.run.processes import (
+    WATCHDOG_NAME,
+    check_proc,
+    children,
+    has_child_in_group,
+    ignoring,
+    is_running,
+    kill_below,
+)
 
 REAP_POLL_S: Final = 0.002
 """Polling interval while waiting for processes to exit after SIGKILL."""
@@ -36,6 +45,8 @@ SURVIVOR_POLL_MS: Final = 50
 """Polling interval while waiting for a process that the watchdog may not kill."""
 LEFTOVER_MS: Final = 1_000
 """How long such a process may outlive CMD while the lease is valid. A script's ``tee`` ends only after the script."""
+GROUP_GRACE_MS: Final = 30_000
+"""How long CMD's process group may outlive a CMD that was asked to stop. After a loss, the lease's deadline decides."""
 END_TIMEOUT_S: Final = 5.0
 """How long the watchdog and its descendants may take to exit before the wrapper kills them."""
 IGNORED: Final = (
@@ -90,15 +101,17 @@ class _TimerSpec(ctypes.Structure):
 class WatchdogProcess:
     """The wrapper's end of the connection to the watchdog. Messages in both directions are lists of text fields.
 
-    The wrapper sends ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n`` and
-    ``release_details field...``. The last sets the arguments for the ``OnDeath`` callback, or cancels the callback if
-    it has no fields.
+    The wrapper sends ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n``, ``end n`` for a
+    signal that asks CMD to stop, and ``release_details field...``. The last sets the arguments for the ``OnDeath``
+    callback, or cancels the callback if it has no fields.
 
     The watchdog sends ``failed errno``, ``late`` and ``exited code``. A ``late`` message means that a deadline has
     passed according to the watchdog's clock. The exit code is negative if CMD was killed by a signal.
 
     It also sends ``refused n`` if it may not send signal n to CMD, and ``survives pid`` if it may not kill a process.
     If CMD has exited by itself, ``survives`` also has its exit code.
+
+    It sends ``waits ms`` when it begins to wait for CMD's process group, and ``overstays`` when that time is up.
     """
 
     def __init__(self, sock: socket.socket, pid: int) -> None:
@@ -174,7 +187,11 @@ class WatchdogProcess:
 
 
 def fork_watchdog(
-    argv: Sequence[str], on_death: OnDeath | None = None, environment: Mapping[str, str] = os.environ
+    argv: Sequence[str],
+    on_death: OnDeath | None = None,
+    environment: Mapping[str, str] = os.environ,
+    *,
+    stop_signal: int = signal.SIGTERM,
 ) -> WatchdogProcess:
     """Fork the watchdog process. Call this early, while memory use is low and there are no other threads or children.
 
@@ -183,6 +200,7 @@ def fork_watchdog(
         on_death: Called in the watchdog if the wrapper exits while a lease is still registered for release (by a
             ``release_details`` message).
         environment: The variables that CMD gets beside those of its lease.
+        stop_signal: What CMD gets in place of SIGTERM when its term ends.
 
     Raises:
         ConfigError: The platform is not Linux, or ``/proc`` is unavailable.
@@ -205,7 +223,8 @@ def fork_watchdog(
         try:
             gc.disable()
             mine.close()
-            release_details = _Watchdog(theirs, argv, environment, leftover_ms=LEFTOVER_MS).serve()
+            watchdog = _Watchdog(theirs, argv, environment, leftover_ms=LEFTOVER_MS, stop_signal=stop_signal)
+            release_details = watchdog.serve()
             if release_details and on_death is not None:
                 on_death(release_details)
             code = 0
@@ -225,14 +244,39 @@ def serve_checks(argv: Sequence[str]) -> None:
     watchdog.serve()
 
 
+class _Stop:
+    """What the watchdog remembers once CMD was asked to stop."""
+
+    def __init__(self) -> None:
+        self.grace_ms: float = GROUP_GRACE_MS
+        self.exited_ms = math.inf
+        """When CMD exited and left its process group behind."""
+        self.owed = 0
+        """The signal that CMD has got, and its group has not."""
+        self.deaf: set[int] = set()
+        """The processes that ignore the signal, as a shell's background jobs do with SIGINT and SIGQUIT."""
+
+    def due_ms(self) -> float:
+        """Return when the wait for the group ends."""
+        return self.exited_ms + self.grace_ms
+
+
 class _Watchdog:
     def __init__(
-        self, sock: socket.socket, argv: Sequence[str], environment: Mapping[str, str], *, leftover_ms: int = 0
+        self,
+        sock: socket.socket,
+        argv: Sequence[str],
+        environment: Mapping[str, str],
+        *,
+        leftover_ms: int = 0,
+        stop_signal: int = signal.SIGTERM,
     ) -> None:
         self._socket = sock
         self._argv = list(argv)
         self._environment = environment
         self._leftover_ms = leftover_ms
+        self._stop_signal = stop_signal
+        self._stop: _Stop | None = None
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._pid = os.getpid()
         self._wrapper = os.getppid()
@@ -325,6 +369,8 @@ class _Watchdog:
                 self._deadlines = self._deadlines.renewed(float(soft), float(hard))
             case ["stop", hard]:
                 self._terminate(float(hard))
+            case ["end", number]:
+                self._ask_to_stop(int(number))
             case ["signal", number]:
                 self._forward_signal(int(number))
 
@@ -345,7 +391,13 @@ class _Watchdog:
             return
         if is_late:
             self._terminate(math.inf)
-        self._arm(self._deadlines.due_ms())
+        group_due_ms = math.inf if self._stop is None else self._stop.due_ms()
+        if now_ms >= group_due_ms:
+            self._send_message("overstays")
+            self._end_all(has_exited=True)
+            self._arm(math.inf)
+            return
+        self._arm(min(self._deadlines.due_ms(), group_due_ms))
 
     def _arm(self, due_ms: float) -> None:
         """Arm the timer with an absolute deadline, so that it fires even if the deadline passes during a suspend."""
@@ -357,6 +409,7 @@ class _Watchdog:
 
     def _spawn(self, variables: dict[str, str]) -> None:
         self._pending.clear()
+        self._stop = None
         self._report, report = os.pipe2(os.O_CLOEXEC)
         self._poll.register(self._report, select.POLLIN)
         try:
@@ -419,9 +472,11 @@ class _Watchdog:
         # WNOWAIT: until CMD is reaped, the ID of its process group cannot be reused.
         what = os.WEXITED | os.WNOHANG | os.WNOWAIT
         if os.waitid(os.P_PID, self._child, what) is not None:
-            self._end_all(has_exited=True)
-            return
-        if self._terminal >= 0:
+            if self._stop is None or not has_child_in_group(self._child):
+                self._end_all(has_exited=True)
+                return
+            self._wait_for_group(self._stop)
+        elif self._terminal >= 0:
             stopped = os.waitid(os.P_PID, self._child, os.WSTOPPED | os.WNOHANG)
             if stopped is not None and stopped.si_status == signal.SIGTSTP:
                 # Undo Ctrl-Z: no shell could resume CMD, and a stopped holder does no work.
@@ -430,9 +485,23 @@ class _Watchdog:
             if pid != self._child:
                 os.waitpid(pid, os.WNOHANG)
 
-    def _signal(self, number: int) -> None:
+    def _wait_for_group(self, stop: _Stop) -> None:
+        """See that each process which CMD has left in its group knows of the stop. SIGCHLD reports their exits."""
+        if stop.exited_ms == math.inf:
+            stop.exited_ms = boot_ms()
+            self._send_message("waits", stop.grace_ms)
+        if stop.owed:
+            self._signal(stop.owed, is_for_group=True)
+            stop.owed = 0
+        # Only orphans: a parent that still runs stops its own children, and the PID of our child cannot be reused.
+        for pid in stop.deaf.intersection(children(self._pid)):
+            stop.deaf.remove(pid)
+            with contextlib.suppress(PermissionError):
+                os.kill(pid, signal.SIGTERM)
+
+    def _signal(self, number: int, *, is_for_group: bool = False) -> None:
         try:
-            if number in FOR_CMD_ALONE:
+            if number in FOR_CMD_ALONE and not is_for_group:
                 os.kill(self._child, number)
             else:
                 os.killpg(self._child, number)
@@ -451,8 +520,19 @@ class _Watchdog:
 
     def _terminate(self, hard_ms: float) -> None:
         self._deadlines = self._deadlines.stopping(hard_ms)
-        self._forward_signal(signal.SIGTERM)
+        stop = self._ask_to_stop(self._stop_signal)
+        if hard_ms < math.inf:
+            stop.grace_ms = math.inf
         self._forward_signal(signal.SIGCONT)
+
+    def _ask_to_stop(self, number: int) -> _Stop:
+        stop = self._stop = self._stop or _Stop()
+        stop.owed = number if number in FOR_CMD_ALONE else 0
+        # Look before the signal: a program may ignore a second one while it shuts down.
+        if number != signal.SIGTERM and stop.exited_ms == math.inf:
+            stop.deaf = ignoring(self._pid, number)
+        self._forward_signal(number)
+        return stop
 
     def _end_all(self, *, has_exited: bool = False) -> None:
         """Kill CMD and all its descendants, including daemons, then report the exit to the wrapper.

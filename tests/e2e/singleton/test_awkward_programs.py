@@ -7,8 +7,9 @@ import signal
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.singletons import CONTAINERS, POLL_S, REPLICAS, Singletons, at_a_node, variables
+from e2e.harness.singletons import CONTAINERS, MARKER, POLL_S, REPLICAS, Singletons, at_a_node, variables
 from leaderlease.controller.leases.handover import HUNG_S, START_TOGETHER_MAX_S
+from leaderlease.conventions import singleton
 from support.singletons import FIPS
 
 pytestmark = pytest.mark.slow
@@ -79,6 +80,35 @@ def test_hung_program_keeps_the_lease_until_the_kubelet_has_killed_it(singletons
     assert singletons.settled("ledger") == [second]
     assert exit_codes(singletons, "ledger") == [128 + signal.SIGKILL]
     assert [event["involvedObject"]["name"] for event in singletons.events("Killing")] == [first.pod]
+
+
+def test_program_under_a_shell_saves_its_data_at_a_handover(singletons: Singletons) -> None:
+    script = 'cd /data && redis-server --port "$PORT" --save "3600 1" --rdb-key-save-delay 1000000; echo ended'
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    template = singletons.template("redis", command=[MARKER, "sh", "-c", script], args=[], volumeMounts=mounts)
+    template["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
+    kube.apply(singletons.lease("redis"), singletons.workload("redis", template))
+    (first,) = singletons.settled("redis")
+    singletons.kubectl("exec", first.pod, "-c", "app", "--", "sh", "-c", 'redis-cli -p "$PORT" set order 42')
+    singletons.transfer(first)
+    singletons.successors([first])
+    assert kube.until("it has saved", lambda: "DB saved on disk" in first.said)
+
+
+@pytest.mark.parametrize("hook", [None, {"sleep": {"seconds": 1}}], ids=["no-hook", "sleep"])
+def test_standby_ends_at_a_signal_that_follows_its_hook(singletons: Singletons, hook: object) -> None:
+    """No sample has a STOPSIGNAL, so the test does what the kubelet would."""
+    first = singletons.start("ledger", lifecycle={"preStop": hook})
+    (standby,) = (pod for pod in singletons.pods("ledger") if pod["metadata"]["name"] != first.pod)
+    words = standby["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]
+    run = ("exec", standby["metadata"]["name"], "-n", singletons.space, "-c", "app", "--")
+    kube.kubectl(*run, *words)
+    python = singleton.command(singleton.PROBE)[:-1]
+    # The end of the container can kill the sender, too.
+    kube.kubectl(*run, *python, "-c", f"import os; os.kill(1, {signal.SIGWINCH:d})", is_checked=False)
+    codes = kube.until("the container has ended", lambda: exit_codes(singletons, "ledger"), poll_s=POLL_S)
+    assert set(codes) == {128 + signal.SIGWINCH}
+    assert singletons.settled("ledger") == [first]
 
 
 @pytest.mark.parametrize("defect", ["BROKEN=1", "WARM_UP=1h"], ids=["exits", "never-listens"])

@@ -23,8 +23,9 @@ from leaderlease.run.singleton.state import LEADER, STANDBY, STARTING
 from support.durations import LONG_LEASE
 from support.refusals import names
 from support.singletons import ADDRESS, FIPS, Container
+from support.tables import first_in_ci
 from support.waiting import until
-from support.wrappers import Runs, end, is_alive, next_line
+from support.wrappers import SHELL, Runs, end, is_alive, next_line
 
 type Make = Callable[..., Container]
 FAILS = {"exec": {"command": ["false"]}}
@@ -219,6 +220,52 @@ def test_hook_runs_only_beside_the_program(container: Make, tmp_path: Path, role
     made.state.report(role)
     assert made.probe("preStop") == ""
     assert (tmp_path / "stopped").exists() == (role == LEADER)
+
+
+@pytest.mark.parametrize("number", first_in_ci([signal.SIGWINCH, signal.SIGUSR1, signal.SIGHUP, signal.SIGRTMIN + 3]))
+def test_standby_survives_a_signal_until_the_hook_has_made_it_the_stop_signal(
+    runs: Runs, container: Make, number: int
+) -> None:
+    next_line(runs.start("sh", "-c", "echo up; exec sleep 600"))
+    made = container()
+    assert made.probe("preStop") == "", "the container was stopped before, and is now restarted"
+    standby = start(runs, made, "setsid", LEADERLEASE_IDENTITY="b")
+    until("it is a candidate", lambda: "b" in runs.ask(lambda client: client.get(runs.lease)).candidates)
+    standby.send_signal(number)
+    standby.send_signal(signal.SIGUSR2)
+    assert any("SIGUSR2 is ignored" in line for line in standby.stderr)
+    assert made.probe("preStop") == ""
+    standby.send_signal(number)
+    assert end(standby)[0] == 128 + number
+
+
+@pytest.mark.parametrize("is_leader", first_in_ci([True, False]))
+def test_pod_begins_no_term_between_its_hook_and_its_signal(runs: Runs, container: Make, is_leader: bool) -> None:
+    program = ("sh", "-c", "echo up; exec sleep 600")
+    if not is_leader:
+        next_line(runs.start(*program))
+    made = container(*program)
+    process = start(runs, made, LEADERLEASE_IDENTITY="b")
+    if is_leader:
+        assert next_line(process) == "up"
+    else:
+        until("it is a candidate", lambda: "b" in runs.ask(lambda client: client.get(runs.lease)).candidates)
+    assert made.probe("preStop") == ""
+    runs.ask(lambda client: client.step_down(runs.lease, "" if is_leader else "b"))
+    assert end(process)[:2] == (143, "")
+
+
+def test_handover_sends_the_stop_signal_of_the_container(runs: Runs, container: Make) -> None:
+    script = "trap 'echo stops; exit' WINCH; echo up; sleep 600 & wait"
+    process = start(runs, container(*SHELL, script, lifecycle={"stopSignal": "SIGWINCH"}))
+    assert next_line(process) == "up"
+    runs.ask(lambda client: client.step_down(runs.lease))
+    assert next_line(process) == "stops"
+
+
+def test_sleep_hook_tells_the_wrapper_too(container: Make) -> None:
+    made = leader(container, lifecycle={"preStop": {"sleep": {"seconds": 0}}})
+    assert (made.probe("preStop"), made.state.is_stopping()) == ("", True)
 
 
 def test_initial_delay_counts_from_each_election(container: Make) -> None:

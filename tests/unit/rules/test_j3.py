@@ -117,6 +117,10 @@ def test_j3_signal_that_asks_for_no_end_does_not_repeat_a_command(number: signal
     assert not is_result(0, number, signal.SIGTERM)
 
 
+def test_j3_command_has_no_result_after_its_own_stop_signal() -> None:
+    assert interruption(0, lost="", signals={signal.SIGUSR1}, has_started=True, stop_signal=signal.SIGUSR1)
+
+
 def test_j3_command_that_was_stopped_or_never_started_has_no_result() -> None:
     assert not is_result(0, lost="asked to step down")
     assert not is_result(0, has_started=False)

@@ -343,14 +343,21 @@ async def test_wrapper_exits_with_error_if_it_cannot_release_permanent_lock(run:
     names(run.messages[-1], f"--nonce {(await run.quorum.received(wire.ReleaseRequest)).nonce} --ended")
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-async def test_wrapper_stops_campaigning_after_sigterm_but_not_after_sighup(run: Run, number: int) -> None:
-    """SIGHUP may be just a request for the command to reload its settings."""
-    await run.start()
+@pytest.mark.parametrize(
+    ("number", "is_stop"),
+    [
+        *((number, True) for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGUSR2)),
+        *((number, False) for number in (signal.SIGHUP, signal.SIGUSR1, signal.SIGWINCH)),
+    ],
+)
+async def test_wrapper_stops_campaigning_after_a_signal_to_stop_but_not_after_a_reload(
+    run: Run, number: int, is_stop: bool
+) -> None:
+    await run.start(stop_signal=signal.SIGUSR2)
     run.handlers[number]()
-    assert run.orders[1:] == [("signal", number)]
+    assert run.orders[1:] == [("end" if is_stop else "signal", number)]
     await run.report("late", "exited 0")
-    assert run.task.done() == (number == signal.SIGTERM)
+    assert run.task.done() == is_stop
 
 
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH])

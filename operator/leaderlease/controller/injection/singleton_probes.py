@@ -9,7 +9,6 @@ from urllib.parse import quote
 
 import msgspec
 
-from leaderlease.base.manifest.workloads import value_at
 from leaderlease.controller.kube.pods import PROBE_PERIOD_S
 from leaderlease.controller.kube.resource import Json
 from leaderlease.conventions import singleton
@@ -41,6 +40,10 @@ class _Address(msgspec.Struct, rename="camel"):
     http_headers: list[_Header] | None = None
 
 
+class _Sleep(msgspec.Struct):
+    seconds: int = 0
+
+
 class _Probe(msgspec.Struct, rename="camel"):
     """A probe or a hook. As in Kubernetes, 0 selects the default."""
 
@@ -48,10 +51,16 @@ class _Probe(msgspec.Struct, rename="camel"):
     http_get: _Address | None = None
     tcp_socket: _Address | None = None
     grpc: _Address | None = None
+    sleep: _Sleep | None = None
     initial_delay_seconds: int | None = None
     period_seconds: int | None = None
     timeout_seconds: int | None = None
     failure_threshold: int | None = None
+
+
+class _Lifecycle(msgspec.Struct, rename="camel"):
+    pre_stop: _Probe | None = None
+    stop_signal: str | None = None
 
 
 def wrap_probes(container: Json, *, needs_readiness: bool) -> None:
@@ -60,7 +69,7 @@ def wrap_probes(container: Json, *, needs_readiness: bool) -> None:
     Raises:
         ConfigError: A probe is malformed, or names a port that the container does not have.
     """
-    probes = {kind: _read(container[kind], kind) for kind in KINDS if container.get(kind)}
+    probes = {kind: _read(container[kind], _Probe, kind) for kind in KINDS if container.get(kind)}
     timeouts = {kind: probe.timeout_seconds or 1 for kind, probe in probes.items()}
     checks = {kind: _check(container, probe, kind, timeouts[kind]) for kind, probe in probes.items()}
     once = ["once", *checks["startupProbe"]] if "startupProbe" in probes else []
@@ -83,15 +92,35 @@ def wrap_probes(container: Json, *, needs_readiness: bool) -> None:
         timeout_s = max(timeouts.get("livenessProbe", 1), timeouts.get("startupProbe", 1))
         container["livenessProbe"] = _call(pace, ["liveness", *liveness], timeout_s)
 
-    hook = value_at(container, ("lifecycle", "preStop"))
-    if value_at(hook, ("exec",)) or value_at(hook, ("httpGet",)):
-        words = ["preStop", *_check(container, _read(hook, "preStop"), "preStop", 0)]
-        container["lifecycle"] = {**container["lifecycle"], "preStop": _call({}, words, None)}
+    _wrap_lifecycle(container)
 
 
-def _read(probe: Any, kind: str) -> _Probe:
+def _wrap_lifecycle(container: Json) -> None:
+    """Give every container a hook. Nothing else tells the wrapper that a signal is the image's ``STOPSIGNAL``."""
+    original = container.get("lifecycle") or {}
+    lifecycle = _read(original, _Lifecycle, "lifecycle")
+    hook = lifecycle.pre_stop or _Probe()
+    check = []
+    if hook.exec or hook.http_get:
+        check = _check(container, hook, "preStop", 0)
+    elif hook.sleep:
+        python = singleton.command(singleton.PROBE)[:-1]
+        check = ["exec", "0", *python, "-c", f"import time; time.sleep({hook.sleep.seconds})"]
+    container["lifecycle"] = {**original, "preStop": _call({}, ["preStop", *check], None)}
+    if lifecycle.stop_signal:
+        _set_variable(container, singleton.VARIABLE_STOP_SIGNAL, lifecycle.stop_signal)
+
+
+def _set_variable(container: Json, name: str, value: str) -> None:
+    """Set a variable, unless the container does. Server-side apply refuses a name that appears twice."""
+    own = container.get("env") or []
+    if all(one.get("name") != name for one in own):
+        container["env"] = [{"name": name, "value": value}, *own]
+
+
+def _read[T](value: Any, shape: type[T], kind: str) -> T:
     try:
-        return msgspec.convert(probe, _Probe)
+        return msgspec.convert(value, shape)
     except msgspec.ValidationError as error:
         raise ConfigError(f"{kind}: {error}") from error
 

@@ -9,6 +9,8 @@ The first argument is ``liveness``, ``readiness`` or ``preStop``. The rest is a 
 - ``startup SECONDS COUNT WORD... CHECK`` tries the check in its ``COUNT`` words, and passes, until the startup probe
   has passed or the program has run for that time. Then the last check decides.
 
+``preStop`` also tells the wrapper that the next signal is the container's stop signal.
+
 The script shares the container's CPU limit, so it imports only what its check needs.
 """
 
@@ -23,6 +25,11 @@ from leaderlease.run.singleton.state import LEADER, STARTING, State
 def main(script: str, kind: str, *check: str) -> str:
     """Return why the probe fails, or an empty string."""
     state = State(script)
+    if kind == "preStop":
+        try:
+            state.set_stopping()
+        except OSError as error:
+            print(f"the wrapper cannot learn that the container is being stopped: {error}")
     role, start = state.read()
     if role == LEADER:
         return _check(list(check), state, start)

@@ -1,7 +1,6 @@
-"""The files through which the wrapper tells the probes whether the program runs.
+"""The files through which the wrapper tells the probes whether the program runs, and learns that it must stop.
 
-They outlive a restart of the container, so the wrapper replaces its line before anything else. Only probes read them:
-they never decide who holds the lease.
+They outlive a restart of the container, so the wrapper resets them before anything else. They never grant a lease.
 """
 
 import os
@@ -25,6 +24,19 @@ class State:
 
     def __init__(self, script: str) -> None:
         self._directory = f"{script.rpartition('/')[0]}/{STATE}"
+
+    def reset(self) -> None:
+        """Forget the container's previous run. The kubelet also runs the ``preStop`` hook before a restart."""
+        self._remove("stopping")
+        self.report(STARTING)
+
+    def set_stopping(self) -> None:
+        """Record that the kubelet is stopping the container."""
+        self._write("stopping", "yes")
+
+    def is_stopping(self) -> bool:
+        """Return whether the kubelet is stopping the container."""
+        return os.path.exists(f"{self._directory}/stopping")
 
     def report(self, role: str) -> None:
         """Publish the wrapper's role.
@@ -53,6 +65,10 @@ class State:
                 return file.read().decode().strip()
         except FileNotFoundError:
             return ""
+
+    def _remove(self, name: str) -> None:
+        if os.path.exists(path := f"{self._directory}/{name}"):
+            os.unlink(path)
 
     def _write(self, name: str, line: str) -> None:
         temporary = f"{self._directory}/.{name}.{os.getpid()}"

@@ -133,9 +133,18 @@ def test_kubelet_expands_variables_only_where_it_did_before() -> None:
     assert "/$(A)" in app["lifecycle"]["preStop"]["exec"]["command"]
 
 
-def test_sleep_hook_stays() -> None:
-    lifecycle = {"preStop": {"sleep": {"seconds": 5}}}
-    assert program(lifecycle=lifecycle)["lifecycle"] == lifecycle
+def test_sleep_hook_keeps_its_time() -> None:
+    hook = program(lifecycle={"preStop": {"sleep": {"seconds": 5}}})["lifecycle"]["preStop"]
+    assert hook.keys() == {"exec"}
+    assert hook["exec"]["command"][-1].endswith("sleep(5)")
+
+
+@pytest.mark.parametrize(("own", "value"), [([], "SIGQUIT"), (["SIGINT"], "SIGINT")])
+def test_stop_signal_stays_and_becomes_a_variable_unless_the_container_has_that(own: list[str], value: str) -> None:
+    name = "LEADERLEASE_STOP_SIGNAL"
+    app = program(lifecycle={"stopSignal": "SIGQUIT"}, env=[{"name": name, "value": one} for one in own])
+    assert app["lifecycle"]["stopSignal"] == "SIGQUIT"
+    assert [one["value"] for one in app["env"] if one["name"] == name] == [value]
 
 
 @pytest.mark.parametrize(
@@ -166,6 +175,7 @@ def test_sleep_hook_stays() -> None:
         (marked(livenessProbe={"httpGet": {"port": "web"}}), ("'app'", "livenessProbe", "'web'", "none")),
         (marked(livenessProbe={"periodSeconds": 1}), ("'app'", "livenessProbe", "no action")),
         (marked(startupProbe=TCP | {"periodSeconds": "1"}), ("'app'", "startupProbe", "periodSeconds")),
+        (marked(lifecycle={"preStop": {"sleep": {"seconds": "1"}}}), ("'app'", "preStop", "seconds")),
         (marked(readinessProbe="x"), ("'app'", "readinessProbe")),
         (marked(volumeMounts=[{"name": "x", "mountPath": "/leaderlease/x"}]), ("'app'", "/leaderlease/x")),
         (marked({"volumes": [{"name": "leaderlease-wrapper"}]}), ("'app'", "leaderlease-wrapper", "rename")),
