@@ -17,6 +17,7 @@ from commands import measure
 from leaderlease.conventions import singleton
 from leaderlease.run.singleton import export
 from leaderlease.run.singleton.state import LEADER, STANDBY, State
+from support.grpc_health import SERVING, HealthServer
 
 TURNS = 40
 
@@ -49,6 +50,7 @@ def main() -> None:
         "http": ["http", "5", "", plain, "/"],
         "http, by name": ["http", "5", "localhost", plain, "/"],
         "https": ["https", "5", "", secure, "/"],
+        "grpc": ["grpc", "5", "", str(HealthServer("127.0.0.1", {"": SERVING}).port), ""],
     }
     with tempfile.TemporaryDirectory() as folder:
         copies = {}

@@ -24,6 +24,10 @@ STATE: Final = "state"
 VARIABLE_ADDRESS: Final = "LEADERLEASE_POD_IP"
 VARIABLE_STOP_SIGNAL: Final = "LEADERLEASE_STOP_SIGNAL"
 """The variable of ``leaderlease run --stop-signal``."""
+VARIABLE_VERDICT_FILE: Final = "LEADERLEASE_VERDICT_FILE"
+"""The file that says whether a standby is ready, or else why not. Without the variable, it is ready."""
+STANDBY_READY: Final = "ready"
+"""The content of that file if the standby is ready."""
 
 
 def command(script: str, directory: str = DIRECTORY) -> list[str]:

@@ -8,6 +8,7 @@ import pytest
 
 from e2e.harness import kube
 from e2e.harness.singletons import CONTAINERS, MARKER, POLL_S, REPLICAS, Singletons, at_a_node, variables
+from e2e.harness.work import Json
 from leaderlease.controller.leases.handover import HUNG_S, START_TOGETHER_MAX_S
 from leaderlease.conventions import singleton
 from support.singletons import FIPS
@@ -73,8 +74,7 @@ def test_openssl_configuration_that_demands_fips_reaches_only_the_program(single
 
 def test_hung_program_keeps_the_lease_until_the_kubelet_has_killed_it(singletons: Singletons) -> None:
     liveness = {**CONTAINERS["ledger"]["livenessProbe"], "periodSeconds": 5, "terminationGracePeriodSeconds": 5}
-    # A startup probe would excuse a program that hangs before the first liveness probe has run it.
-    first = singletons.start("ledger", livenessProbe=liveness, startupProbe=None)
+    first = singletons.start("ledger", livenessProbe=liveness)
     os.kill(first.pid, signal.SIGUSR1)
     (second,) = singletons.successors([first])
     assert singletons.settled("ledger") == [second]
@@ -109,6 +109,21 @@ def test_standby_ends_at_a_signal_that_follows_its_hook(singletons: Singletons, 
     codes = kube.until("the container has ended", lambda: exit_codes(singletons, "ledger"), poll_s=POLL_S)
     assert set(codes) == {128 + signal.SIGWINCH}
     assert singletons.settled("ledger") == [first]
+
+
+@pytest.mark.parametrize(
+    "action", [{"httpGet": {"path": "/missing", "port": "http"}}, {"grpc": {"port": 8080}}], ids=["http", "grpc"]
+)
+def test_program_whose_startup_probe_never_passes_is_restarted(singletons: Singletons, action: Json) -> None:
+    """Its other probes pass, and its port is open, but it does not speak gRPC."""
+    startup = {**action, "periodSeconds": 2, "failureThreshold": 2}
+    liveness = {**CONTAINERS["ledger"]["livenessProbe"], "periodSeconds": 2}
+    template = singletons.template("ledger", startupProbe=startup, livenessProbe=liveness)
+    kube.apply(singletons.lease("ledger"), singletons.workload("ledger", template, replicas=1))
+    kube.until("a restart", lambda: singletons.events("Killing"), kube.SETTLE_TIMEOUT_S, POLL_S)
+    failures = [event["message"] for event in singletons.events("Unhealthy")]
+    for kind in ("Readiness", "Liveness"):
+        assert any(text.startswith(kind) and "port 8080" in text for text in failures), failures
 
 
 @pytest.mark.parametrize("defect", ["BROKEN=1", "WARM_UP=1h"], ids=["exits", "never-listens"])

@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -21,6 +22,7 @@ import trustme
 from leaderlease.conventions import singleton
 from leaderlease.run.singleton.state import LEADER, STANDBY, STARTING
 from support.durations import LONG_LEASE
+from support.grpc_health import NOT_SERVING, SERVING, UNKNOWN, HealthServer
 from support.refusals import names
 from support.singletons import ADDRESS, FIPS, Container
 from support.tables import first_in_ci
@@ -29,6 +31,7 @@ from support.wrappers import SHELL, Runs, end, is_alive, next_line
 
 type Make = Callable[..., Container]
 FAILS = {"exec": {"command": ["false"]}}
+PASSES = {"exec": {"command": ["true"]}}
 
 
 @pytest.fixture
@@ -45,7 +48,9 @@ def leader(container: Make, **fields: Any) -> Container:
 
 def age(made: Container, seconds: float) -> None:
     """Pretend that the program was started this long ago."""
-    made.state._write("wrapper", f"{LEADER} {time.clock_gettime(time.CLOCK_BOOTTIME) - seconds}")
+    made.state.report(LEADER)
+    role, start, process = made.state._read("wrapper").split(" ", 2)
+    made.state._write("wrapper", f"{role} {float(start) - seconds} {process}")
 
 
 def exists(path: Path) -> dict[str, Any]:
@@ -288,7 +293,103 @@ def test_liveness_waits_for_the_startup_probe_after_each_election(container: Mak
     assert [made.probe("liveness") for _ in range(2)] == ["", ""], "the startup probe has its own initial delay"
     (tmp_path / "up").unlink()
     age(made, 601)
-    names(made.probe("liveness"), "false")
+    names(made.probe("liveness"), "test", "exited with 1")
+
+
+@pytest.mark.parametrize("others", first_in_ci([["livenessProbe", "readinessProbe"], ["livenessProbe"], []]), ids=str)
+def test_program_whose_startup_probe_never_passes_is_not_ready_and_then_not_alive(
+    container: Make, others: list[str]
+) -> None:
+    made = leader(container, startupProbe=FAILS | {"failureThreshold": 60}, **dict.fromkeys(others, PASSES))
+    assert [bool(made.probe(kind)) for kind in ("liveness", "readiness")] == [False, True]
+    age(made, 601)
+    assert ["false" in made.probe(kind) for kind in ("liveness", "readiness")] == [True, True]
+
+
+def test_readiness_waits_for_the_delay_of_the_startup_probe_and_then_asks_its_own(
+    container: Make, tmp_path: Path
+) -> None:
+    (tmp_path / "ready").touch()
+    made = leader(
+        container, startupProbe=PASSES | {"initialDelaySeconds": 600}, readinessProbe=exists(tmp_path / "ready")
+    )
+    names(made.probe("readiness"), "starting")
+    age(made, 601)
+    assert made.probe("readiness") == ""
+    (tmp_path / "ready").unlink()
+    names(made.probe("readiness"), "test")
+
+
+def test_killed_wrapper_is_not_taken_for_a_leader(runs: Runs, container: Make) -> None:
+    made = container("sh", "-c", "echo up; exec sleep 600", livenessProbe=FAILS)
+    process = start(runs, made)
+    assert (next_line(process), made.probe("readiness")) == ("up", "")
+    process.kill()
+    end(process)
+    assert [bool(made.probe(kind)) for kind in ("liveness", "readiness")] == [False, True]
+
+
+def test_wrapper_of_an_earlier_container_is_not_taken_for_the_process_with_its_pid(container: Make) -> None:
+    made = leader(container)
+    made.state._write("wrapper", made.state._read("wrapper").rpartition(" ")[0] + " 1")
+    assert made.probe("readiness")
+
+
+def test_check_does_not_count_if_the_term_ends_while_it_runs(container: Make, tmp_path: Path) -> None:
+    ends = {"exec": {"command": ["sed", "-i", f"s/{LEADER}/{STANDBY}/", f"{tmp_path}/pod-0/{singleton.STATE}/wrapper"]}}
+    made = leader(container, readinessProbe=ends | {"timeoutSeconds": 30})
+    made.environment[singleton.VARIABLE_VERDICT_FILE] = str(tmp_path / "missing")
+    names(made.probe("readiness"), "no pod of this revision")
+
+
+@pytest.mark.parametrize(
+    ("content", "failure"),
+    [("ready\n", ""), ("not ready", "not ready"), (" \n", "see the LeaderLease"), (None, "see the LeaderLease")],
+)
+def test_verdict_decides_only_the_readiness_of_a_standby(
+    container: Make, tmp_path: Path, content: str | None, failure: str
+) -> None:
+    made = leader(container, livenessProbe=PASSES)
+    made.environment[singleton.VARIABLE_VERDICT_FILE] = str(tmp_path / "verdict")
+    if content is not None:
+        (tmp_path / "verdict").write_text(content)
+    assert made.probe("readiness") == ""
+    made.state.report(STANDBY)
+    found = made.probe("readiness")
+    assert failure in found if failure else found == ""
+    assert made.probe("liveness") == ""
+
+
+@pytest.mark.parametrize(
+    ("fields", "failure"),
+    [
+        ({}, ""),
+        ({"service": "$(shop)"}, ""),
+        ({"service": "down"}, "NOT_SERVING"),
+        ({"service": "unset"}, "UNKNOWN"),
+        ({"service": "missing"}, "status 5"),
+        ({"mode": "TLS"}, ""),
+    ],
+    ids=str,
+)
+def test_grpc_probe_passes_only_a_service_that_is_serving(
+    container: Make, fields: dict[str, str], failure: str
+) -> None:
+    context = None
+    if "mode" in fields:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        trustme.CA().issue_cert("another.example").configure_cert(context)
+    responses = {"": SERVING, "$(shop)": SERVING, "down": NOT_SERVING, "unset": UNKNOWN}
+    with closing(HealthServer(ADDRESS, responses, context)) as server:
+        probe = {"grpc": {"port": server.port, **fields}, "timeoutSeconds": 30}
+        made = leader(container, startupProbe=probe, readinessProbe=probe)
+        found = made.probe("readiness")
+    assert failure in found if failure else found == ""
+
+
+def test_grpc_probe_fails_at_a_server_of_http_1(container: Make, serve: Callable[..., Any]) -> None:
+    probe = {"grpc": {"port": serve().server_port}, "timeoutSeconds": 30}
+    names(leader(container, livenessProbe=probe).probe("liveness"), "grpc port")
 
 
 def test_startup_probe_alone_still_delays_readiness_and_restarts_a_program_that_never_starts(
@@ -367,5 +468,6 @@ def test_port_that_accepts_but_never_answers_passes_only_a_tcp_probe(container: 
         place = {"port": silent.getsockname()[1]}
         tcp = leader(container, livenessProbe={"tcpSocket": place, "timeoutSeconds": 30})
         assert tcp.probe("liveness") == ""
-        names(leader(container, livenessProbe={"httpGet": place}).probe("liveness"), "timed out after 1 s")
+        for action in ("httpGet", "grpc"):
+            names(leader(container, livenessProbe={action: place}).probe("liveness"), "timed out after 1 s")
     names(tcp.probe("liveness"), str(place["port"]), "refused")

@@ -9,7 +9,7 @@ from typing import Final, NoReturn
 
 from leaderlease.base.manifest.workloads import BadField, list_at, value_at
 from leaderlease.controller.injection.error_fields import container_path
-from leaderlease.controller.injection.singleton_probes import KINDS, wrap_probes
+from leaderlease.controller.injection.singleton_probes import wrap_probes
 from leaderlease.controller.injection.sizing import MIB, quantity
 from leaderlease.controller.kube.pods import PROBE_PERIOD_S, containers_of, is_batch, lease_names, singleton_container
 from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE, TRIAL_S, Json
@@ -110,9 +110,6 @@ def about_program(container: Json) -> Iterator[str]:
             f"{where}: if the program changes its user, the wrapper cannot stop it, and each handover kills the "
             "container: add the capability KILL"
         )
-    for kind in KINDS:
-        if value_at(container, (kind, "grpc")):
-            yield f"{where}: the grpc {kind} only checks that the port is open: for more, use httpGet or exec"
 
 
 def trial_s(spec: Json) -> int:

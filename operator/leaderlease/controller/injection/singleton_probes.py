@@ -1,6 +1,7 @@
 """Turns the probes and the ``preStop`` hook of a singleton into calls of its probe script. Performs no I/O.
 
 ``run/singleton/probe.py`` describes the arguments. The kubelet still counts the failures and sets the pace.
+A pod can pin an older image, so a new word stands only where that script skips it, or in a variable.
 """
 
 from collections.abc import Iterator
@@ -38,6 +39,8 @@ class _Address(msgspec.Struct, rename="camel"):
     path: str | None = None
     scheme: str | None = None
     http_headers: list[_Header] | None = None
+    service: str | None = None
+    mode: str | None = None
 
 
 class _Sleep(msgspec.Struct):
@@ -63,8 +66,11 @@ class _Lifecycle(msgspec.Struct, rename="camel"):
     stop_signal: str | None = None
 
 
-def wrap_probes(container: Json, *, needs_readiness: bool) -> None:
+def wrap_probes(container: Json, *, needs_readiness: bool, verdict_file: str = "") -> None:
     """Replace the probes and the hook of a container, in place.
+
+    Args:
+        verdict_file: An absolute path. If it is given, a standby is ready only while that file says ``STANDBY_READY``.
 
     Raises:
         ConfigError: A probe is malformed, or names a port that the container does not have.
@@ -74,25 +80,28 @@ def wrap_probes(container: Json, *, needs_readiness: bool) -> None:
     checks = {kind: _check(container, probe, kind, timeouts[kind]) for kind, probe in probes.items()}
     once = ["once", *checks["startupProbe"]] if "startupProbe" in probes else []
 
-    if "readinessProbe" in probes or needs_readiness:
-        timeout_s = timeouts.get("readinessProbe") or timeouts.get("startupProbe", 1)
-        words = ["readiness", *checks.get("readinessProbe", once)]
-        container["readinessProbe"] = _call(container.get("readinessProbe") or OWN_READINESS, words, timeout_s)
-
     liveness = _delayed(probes["livenessProbe"], checks["livenessProbe"]) if "livenessProbe" in probes else once
+    readiness = checks.get("readinessProbe", once)
     pace = container.get("livenessProbe") or {}
     original = container.pop("startupProbe", None)
     if startup := probes.get("startupProbe"):
         tries = (startup.failure_threshold or 3) * (startup.period_seconds or PROBE_PERIOD_S)
         first = _delayed(startup, once)
-        liveness = ["startup", str((startup.initial_delay_seconds or 0) + tries), str(len(first)), *first, *liveness]
+        liveness = _both(first, liveness, excused_s=(startup.initial_delay_seconds or 0) + tries)
+        readiness = _both(first, readiness)
         # A startup probe often has a period of 1 s, which would now apply for as long as the pod runs.
         pace = pace or {key: value for key, value in original.items() if key == "terminationGracePeriodSeconds"}
+    if readiness or needs_readiness:
+        timeout_s = timeouts.get("readinessProbe", 0) + timeouts.get("startupProbe", 0) or 1
+        readiness_pace = container.get("readinessProbe") or OWN_READINESS
+        container["readinessProbe"] = _call(readiness_pace, ["readiness", *readiness], timeout_s)
     if liveness:
         timeout_s = max(timeouts.get("livenessProbe", 1), timeouts.get("startupProbe", 1))
         container["livenessProbe"] = _call(pace, ["liveness", *liveness], timeout_s)
 
     _wrap_lifecycle(container)
+    if verdict_file:
+        _set_variable(container, singleton.VARIABLE_VERDICT_FILE, verdict_file)
 
 
 def _wrap_lifecycle(container: Json) -> None:
@@ -131,6 +140,10 @@ def _call(original: Json, words: list[Any], timeout_s: int | None) -> Json:
     return {"exec": {"command": [*singleton.command(singleton.PROBE), *words]}, **kept, **timeout}
 
 
+def _both(first: list[Any], second: list[Any], *, excused_s: int = 0) -> list[Any]:
+    return ["startup", str(excused_s), str(len(first)), *first, *second]
+
+
 def _delayed(probe: _Probe, check: list[Any]) -> list[Any]:
     return ["after", str(probe.initial_delay_seconds), *check] if probe.initial_delay_seconds else check
 
@@ -148,6 +161,9 @@ def _check(container: Json, probe: _Probe, kind: str, timeout_s: int) -> list[An
         )
     place = [str(timeout_s), address.host or "", str(ports.get(address.port, address.port))]
     words = ["tcp", *place] if probe.http_get is None else [(address.scheme or "http").lower(), *place, *_get(address)]
+    if address is probe.grpc:
+        # A script that lacks the first action skips it, and still checks the port.
+        words = _both(["grpcs" if address.mode == "TLS" else "grpc", *place, address.service or ""], words)
     # The kubelet expands $(NAME) in the command of a probe, but not in a network action, nor in a hook.
     return words if kind == "preStop" else [word.replace("$", "$$") for word in words]
 

@@ -17,8 +17,9 @@ from typing import Final
 
 from leaderlease.conventions import singleton
 
-PACKAGES: Final = ("leaderlease", "aiohappyeyeballs", "click", "cronsim", "google_crc32c", "msgspec", "tzdata")
-"""What the wrapper imports. A contract in ``pyproject.toml`` keeps the other dependencies away from it."""
+HTTP_2: Final = ("h2", "hpack", "hyperframe")
+PACKAGES: Final = ("leaderlease", "aiohappyeyeballs", "click", "cronsim", "google_crc32c", "msgspec", "tzdata", *HTTP_2)
+"""What the wrapper and the probes import. A contract in ``pyproject.toml`` keeps the other dependencies away."""
 UNUSED: Final = (
     # Of the standard library:
     *("*-packages", "config-*", "__pycache__", "test", "_test*", "xx*", "_xx*", "ensurepip", "idlelib", "venv"),

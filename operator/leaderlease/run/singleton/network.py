@@ -23,11 +23,29 @@ def connect(host: str, port: str) -> socket.socket:
     return socket.create_connection((host.encode(), int(port)))  # type: ignore[arg-type]  # text would load IDNA
 
 
+def with_tls(connection: socket.socket, host: str, *protocols: str) -> socket.socket:
+    """Begin TLS. Like the kubelet, accept any certificate."""
+    ignore_openssl_configuration()
+    import ssl
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    if protocols:
+        context.set_alpn_protocols(protocols)
+    return context.wrap_socket(connection, server_hostname=host)
+
+
+def authority_of(host: str, port: str) -> str:
+    """Return a host and a port as a URL has them."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
 def get(scheme: str, host: str, port: str, target: str, headers: list[str]) -> str:
     """Send a request, and return why it has failed. Like the kubelet, follow redirects only on the same host."""
     host = host or os.environ[VARIABLE_ADDRESS]
     for _ in range(REDIRECTS_MAX):
-        authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        authority = authority_of(host, port)
         has_host = any(header.lower().startswith("host:") for header in headers)
         lines = [f"GET {target} HTTP/1.1", *([] if has_host else [f"Host: {authority}"]), *headers, "Connection: close"]
         status, location = _ask(scheme, host, port, "\r\n".join([*lines, "", ""]))
@@ -53,13 +71,7 @@ def _ask(scheme: str, host: str, port: str, request: str) -> tuple[int, str]:
     """
     connection = connect(host, port)
     if scheme == "https":
-        ignore_openssl_configuration()
-        import ssl
-
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-        connection = context.wrap_socket(connection, server_hostname=host)
+        connection = with_tls(connection, host)
     with connection, connection.makefile("rb") as response:
         connection.sendall(request.encode())
         status, location = 100, ""

@@ -19,6 +19,16 @@ LEADER: Final = "leader"
 """Followed by the time of the program's start, in seconds of ``CLOCK_BOOTTIME``."""
 
 
+def _birth(pid: str) -> str:
+    """Return when a process was started, or an empty string if it has ended. Each container reuses the same PIDs."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            fields = file.read().rpartition(b")")[2].split()
+    except OSError:
+        return ""
+    return "" if fields[0] == b"Z" else fields[19].decode()
+
+
 class State:
     """The state of the copy that has the file ``script``."""
 
@@ -39,17 +49,25 @@ class State:
         return os.path.exists(f"{self._directory}/stopping")
 
     def report(self, role: str) -> None:
-        """Publish the wrapper's role.
+        """Publish the wrapper's role, for as long as this process runs.
 
         Raises:
-            OSError: The volume is full.
+            OSError: The volume is full. The role is then ``STARTING``.
         """
-        self._write("wrapper", f"{role} {time.clock_gettime(time.CLOCK_BOOTTIME)}" if role == LEADER else role)
+        start = time.clock_gettime(time.CLOCK_BOOTTIME) if role == LEADER else ""
+        try:
+            self._write("wrapper", f"{role} {start} {os.getpid()} {_birth(str(os.getpid()))}")
+        except OSError:
+            self._remove("wrapper")
+            raise
 
     def read(self) -> tuple[str, str]:
         """Return the wrapper's role, and for a leader the time of the program's start."""
-        role, _, start = (self._read("wrapper") or STARTING).partition(" ")
-        return role, start
+        match self._read("wrapper").split(" "):
+            # A wrapper that was killed has left its line, and a probe can run before the next one has replaced it.
+            case [role, start, pid, birth] if birth == _birth(pid):
+                return role, start
+        return STARTING, ""
 
     def has_started(self, start: str) -> bool:
         """Return whether the program that was started at this time has passed its startup probe."""

@@ -8,10 +8,11 @@ import pytest
 from leaderlease.base.manifest.workloads import BadField
 from leaderlease.controller.injection.inject import inject, stand_by
 from leaderlease.controller.injection.parameters import read_parameters
+from leaderlease.controller.injection.singleton_probes import wrap_probes
 from leaderlease.controller.injection.wrappers import check_wrappers
 from leaderlease.controller.kube.pods import application_container, sidecar_state
 from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE
-from leaderlease.conventions.singleton import MARKER, PROBE, WRAPPER, command
+from leaderlease.conventions.singleton import MARKER, PROBE, VARIABLE_VERDICT_FILE, WRAPPER, command
 from support.pods import INJECTION, Pod, make
 from support.refusals import names
 
@@ -121,6 +122,18 @@ def test_only_a_job_goes_without_a_readiness_probe() -> None:
     assert program()["readinessProbe"]["exec"]["command"] == [*command(PROBE), "readiness"]
     assert "livenessProbe" not in program()
     assert "readinessProbe" not in program({"restartPolicy": "Never"})
+    assert "readinessProbe" in program({"restartPolicy": "Never"}, startupProbe=TCP)
+
+
+def test_readiness_has_time_for_the_startup_probe_and_its_own() -> None:
+    app = program(readinessProbe=TCP | {"timeoutSeconds": 3}, startupProbe=TCP | {"timeoutSeconds": 4})
+    assert app["readinessProbe"]["timeoutSeconds"] == 9
+
+
+def test_verdict_file_becomes_a_variable() -> None:
+    app = dict(PROGRAM)
+    wrap_probes(app, needs_readiness=True, verdict_file="/pod/standby")
+    assert app["env"] == [{"name": VARIABLE_VERDICT_FILE, "value": "/pod/standby"}]
 
 
 def test_kubelet_expands_variables_only_where_it_did_before() -> None:
@@ -197,7 +210,7 @@ def test_refusal_names_the_container_and_what_to_change(pod: Pod, words: tuple[s
         ({"securityContext": {"capabilities": {"add": ["CAP_SETUID"], "drop": ["kill"]}}}, "KILL"),
         ({"securityContext": {"capabilities": {"add": ["SETUID", "KILL"], "drop": ["ALL"]}}}, ""),
         ({"securityContext": {"capabilities": {"drop": ["ALL"]}}}, ""),
-        ({"livenessProbe": {"grpc": {"port": 80}}}, "grpc"),
+        ({"livenessProbe": {"grpc": {"port": 80}}}, ""),
         ({"command": [MARKER], "args": ["/billing"]}, ""),
     ],
     ids=str,
