@@ -3,7 +3,8 @@
     make bench-namespace
 
 It uses the operator's classes without servers, so it counts no requests. Each LeaderLease has a Service and three pods,
-and every tenth shares its label with a Job. The sizes take turns, and each figure is the median of the turns.
+and every tenth shares its label with a Job. The last table has singletons instead, each with a Service that selects
+its pods. The sizes take turns, and each figure is the median of the turns.
 """
 
 import asyncio
@@ -14,9 +15,11 @@ from typing import Any
 
 from leaderlease.controller.connections.quorum_view import LeaseHistory, QuorumView, Term
 from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.controller.injection.inject import Injection, inject
+from leaderlease.controller.injection.singleton_label import translate
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.queue import Queue
-from leaderlease.controller.kube.resource import LEADER_LEASE, POD, Json
+from leaderlease.controller.kube.resource import LABEL_SINGLETON, LEADER_LEASE, POD, SERVICE, Json
 from leaderlease.controller.leases.observe import Observer
 from leaderlease.controller.leases.plan import plan_writes
 from leaderlease.controller.leases.status import plan_status
@@ -31,6 +34,9 @@ VERSIONS = itertools.count(1)
 
 class Surroundings:
     """A listener that ignores all news, and an API server that has no objects."""
+
+    is_reachable = True
+    returned_s = 0.0
 
     def __getattr__(self, name: str) -> Any:
         return lambda *_: None
@@ -79,17 +85,32 @@ def pod(lease: str, suffix: object, *, is_ready: bool = True, restart_policy: st
     }
 
 
+def singleton(lease: str, suffix: object, *, is_ready: bool = True) -> Json:
+    about = metadata(f"{lease}-{suffix}", labels={LABEL_SINGLETON: lease, **labels(lease)})
+    plain = {"metadata": about, "spec": {"containers": [{"name": "app", "command": ["/app"]}]}}
+    status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
+    return {**inject(translate(plain), Injection(image="agent", endpoints=("localhost:7400",))), "status": status}
+
+
+def service(lease: str, *, has_role: bool = False) -> Json:
+    role = {"leaderlease.dev/role": "leader"} if has_role else {}
+    return {"metadata": metadata(f"{lease}-web"), "spec": {"selector": labels(lease) | role}}
+
+
 class Namespace:
     """The operator's cache of one namespace, and the work that is measured."""
 
-    def __init__(self, size: int, *, has_selector: bool) -> None:
+    def __init__(self, size: int, *, has_selector: bool = False, has_singletons: bool = False) -> None:
         around: Any = Surroundings()
         names = [f"app-{number}" for number in range(size)]
         self.has_selector = has_selector
         self.cache = Cache(Queue(), around)
         self.cache.replace(LEADER_LEASE, (leader_lease(name, has_selector=has_selector) for name in names), 1)
         jobs = (pod(name, "migrate", restart_policy="Never") for name in names[1::10])
-        self.cache.replace(POD, [*(pod(name, replica) for name in names for replica in range(3)), *jobs], 1)
+        self.pod = singleton if has_singletons else pod
+        pods = (self.pod(name, replica) for name in names for replica in range(3))
+        self.cache.replace(POD, pods if has_singletons else [*pods, *jobs], 1)
+        self.cache.replace(SERVICE, map(service, names if has_singletons else ()), 1)
         self.watcher = Watcher("default", ["localhost:7400"], {}, around)
         self.watcher.declared = {}
         self.watcher.is_history_known = True
@@ -97,7 +118,10 @@ class Namespace:
         self.observer = Observer(around, self.cache, {"default": self.watcher})
 
     async def pod_event(self, number: int) -> None:
-        self.cache.put(POD, pod(HELD, 1, is_ready=number % 2 == 1))
+        self.cache.put(POD, self.pod(HELD, 1, is_ready=number % 2 == 1))
+
+    async def service_event(self, number: int) -> None:
+        self.cache.put(SERVICE, service(HELD, has_role=number % 2 == 0))
 
     async def spec_event(self, _: int) -> None:
         self.cache.put(LEADER_LEASE, leader_lease(HELD, has_selector=self.has_selector))
@@ -127,13 +151,19 @@ async def main() -> None:
     """Measure and print."""
     rows = {
         "A pod changes": Namespace.pod_event,
+        "A Service changes": Namespace.service_event,
         "A spec changes": Namespace.spec_event,
         "A pass, held": Namespace.held_pass,
         "A pass, vacant": Namespace.vacant_pass,
     }
-    for has_selector in (False, True):
-        print(f"{'With' if has_selector else 'Without'} a podSelector, {SIZES[0]} and {SIZES[1]:,} LeaderLeases:")
-        namespaces = [Namespace(size, has_selector=has_selector) for size in SIZES]
+    tables = {
+        "Without a podSelector": {},
+        "With a podSelector": {"has_selector": True},
+        "Singletons": {"has_singletons": True},
+    }
+    for table, options in tables.items():
+        print(f"{table}, {SIZES[0]} and {SIZES[1]:,} LeaderLeases:")
+        namespaces = [Namespace(size, **options) for size in SIZES]
         for title, work in rows.items():
             times_ms: list[list[float]] = [[] for _ in namespaces]
             for _ in range(TURNS):
@@ -143,7 +173,7 @@ async def main() -> None:
                         await work(namespace, number)
                     times.append((time.process_time() - began) * 1_000 / CALLS)
             small, large = map(statistics.median, times_ms)
-            print(f"  {title:16} {small:6.2f} ms {large:6.2f} ms {large / small:6.1f} times", flush=True)
+            print(f"  {title:18} {small:6.2f} ms {large:6.2f} ms {large / small:6.1f} times", flush=True)
 
 
 if __name__ == "__main__":

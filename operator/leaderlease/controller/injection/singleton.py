@@ -142,7 +142,7 @@ def add_wrapper(spec: Json, container: Json, *, copier: Json, verdict_file: str 
     """
     _check_place(spec, container)
     try:
-        wrap_probes(container, needs_readiness=not is_batch(spec))
+        wrap_probes(container, needs_readiness=not is_batch(spec), verdict_file=verdict_file)
     except ConfigError as error:
         refuse_container(spec, container, str(error))
     container["command"] = [*singleton.command(singleton.WRAPPER), *container["command"][1:]]

@@ -123,7 +123,7 @@ def _next_verdict(seen: Observed, old: RevisionStatus, pods: Sequence[Pod]) -> R
     leader = next((pod for pod in pods if _leads(seen, pod) and not pod.is_terminating), None)
     if old.verdict == Verdict.FAILED and (leader is None or old.term == term):
         return old
-    ended = [(pod, one) for pod in pods for one in seen.terms if one.holder == pod.name and one.reason]
+    ended = [(pod, one) for pod in pods for one in seen.terms if one.reason and _has_held(seen, pod, one, old)]
     # The exit that has failed an earlier trial says nothing about its repetition.
     first = 0 if not old.reason else term if old.verdict == Verdict.FAILED else old.term or 0
     if exited := next((pod for pod, one in ended if one.term >= first and _has_ended(pod, one)), None):
@@ -146,6 +146,14 @@ def _without_term(old: RevisionStatus, now: str) -> RevisionStatus:
     if old.verdict != Verdict.ON_TRIAL:
         return old
     return replace(old, verdict=Verdict.FAILED if old.reason else Verdict.UNTRIED, since=now)
+
+
+def _has_held(seen: Observed, pod: Pod, term: TermStatus, revision: RevisionStatus) -> bool:
+    """Return whether a term was the pod's. A StatefulSet reuses names, and the status has no UIDs."""
+    holder = next((one.holder for one in seen.history.terms if one.term == term.term), None)
+    if holder is None:
+        return (term.term, pod.name) == (revision.term, revision.pod)
+    return holder.pod_uid == pod.uid
 
 
 def _has_ended(pod: Pod, term: TermStatus) -> bool:

@@ -168,7 +168,7 @@ def test_stop_signal_stays_and_becomes_a_variable_unless_the_container_has_that(
         (marked({"initContainers": [PROGRAM | OTHER]}), ("'other'", "init container", "move")),
         (make("a.b", {"containers": [PROGRAM]}), ("'app'", "a, b", "name one")),
         (make("a", {"containers": [PROGRAM]}, shards="b"), ("'app'", "a, b", "name one")),
-        (make("", {"containers": [PROGRAM]}, lease="a"), ("'app'", "only in the label")),
+        (make("", {"containers": [PROGRAM]}, lease="a"), ("'app'", "only in its label")),
         (marked(command=[MARKER]), ("'app'", "followed by the program")),
         (marked(command=[MARKER, "--"]), ("'app'", "followed by the program")),
         (marked(command=[MARKER], args=["--port", "80"]), ("'app'", "entry point")),

@@ -28,6 +28,7 @@ class Store:
         self.queue = RecordingQueue()
         self.cache = Cache(self.queue, Listener())
         self.server: dict[tuple[str, str], Json] = {}
+        self.is_reachable, self.returned_s = True, 0.0
         self._version = 0
 
     async def get(self, kind: Kind, namespace: str, name: str) -> Json | None:
