@@ -6,8 +6,6 @@
 apiVersion: leaderlease.dev/v1alpha1
 kind: LeaderLease
 metadata: {name: cache}
-spec:
-  preference: {policy: NewestReplicaSet}
 ---
 apiVersion: v1
 kind: Service
@@ -21,12 +19,11 @@ kind: Deployment
 metadata: {name: cache}
 spec:
   replicas: 2
-  minReadySeconds: 15
   selector:
     matchLabels: {app: cache}
   template:
     metadata:
-      labels: {app: cache, leaderlease.dev/inject: cache}
+      labels: {app: cache, leaderlease.dev/singleton: cache}
     spec:
       securityContext:
         runAsNonRoot: true
@@ -42,7 +39,7 @@ spec:
       containers:
         - name: redis
           image: redis:8
-          command: [/leaderlease/run, redis-server]
+          command: [redis-server]
           args: [--protected-mode, "no", --save, ""]
           readinessProbe:
             exec: {command: [redis-cli, ping]}

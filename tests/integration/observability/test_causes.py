@@ -284,6 +284,11 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     causes.REQUEST_REFUSED: refused_by_endpoint(Code.MALFORMED),
     causes.ENDPOINT_UNUSED: SILENT_PROGRAM,
     causes.PROGRAM_NOT_RUNNING: SILENT_PROGRAM,
+    # Somebody leads, and Kubernetes reports the standbys that are not ready.
+    causes.REVISION_ON_TRIAL: (),
+    causes.REVISION_FAILED: (),
+    causes.SERVICE_SELECTS_STANDBY: (),
+    causes.OTHER_WORKLOAD: (),
     causes.NOT_COMPETING: NO_LABEL,
     causes.INJECT_AS_ANNOTATION: NO_LABEL,
     causes.LABEL_ON_WORKLOAD: NO_LABEL,
