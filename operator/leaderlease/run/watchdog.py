@@ -471,7 +471,12 @@ class _Watchdog:
             return
         # WNOWAIT: until CMD is reaped, the ID of its process group cannot be reused.
         what = os.WEXITED | os.WNOHANG | os.WNOWAIT
-        if os.waitid(os.P_PID, self._child, what) is not None:
+        if (ended := os.waitid(os.P_PID, self._child, what)) is not None:
+            was_terminated = (ended.si_code, ended.si_status) == (os.CLD_KILLED, signal.SIGTERM)
+            if was_terminated and self._stop is None and self._leftover_ms:
+                # A supervisor that signals all processes can end a shell before the wrapper has passed the signal on.
+                self._stop = _Stop()
+                self._stop.owed = signal.SIGTERM
             if self._stop is None or not has_child_in_group(self._child):
                 self._end_all(has_exited=True)
                 return

@@ -1,5 +1,6 @@
 """A command that is asked to stop, and whose shell exits before the program in its process group."""
 
+import os
 import shlex
 import signal
 import subprocess
@@ -12,7 +13,7 @@ import pytest
 from support.durations import SHORT_LEASE
 from support.refusals import names
 from support.waiting import until
-from support.wrappers import Runs, end, is_alive, next_line
+from support.wrappers import Runs, children, end, is_alive, next_line
 
 SAVES = """
 import os, signal, sys, time
@@ -64,6 +65,17 @@ def test_lease_is_held_until_the_program_under_a_shell_has_saved(runs: Runs, cau
     code, _, err = end(process)
     assert (code, runs.holder()) == (143 if cause == "signal" else 76, "")
     assert err.count("process group") == 1
+
+
+@pytest.mark.slow
+def test_program_saves_if_a_supervisor_signals_the_shell_before_the_wrapper(runs: Runs) -> None:
+    process, _ = start(runs)
+    (watchdog,) = children(process.pid)
+    os.kill(children(watchdog)[0], signal.SIGTERM)
+    assert next_line(process) == "saving"
+    say(process)
+    assert next_line(process) == "saved"
+    assert end(process)[0] == 143
 
 
 @pytest.mark.slow
