@@ -19,6 +19,8 @@ KINDS: Final = ("startupProbe", "livenessProbe", "readinessProbe")
 ACTIONS: Final = ("exec", "httpGet", "tcpSocket", "grpc")
 SCRIPT_START_S: Final = 2
 """What each timeout grows by, because the script shares the container's CPU limit."""
+GRPC_START_S: Final = 3
+"""What it grows by further for a ``grpc`` action, whose library takes four times as long to load as the script."""
 OWN_READINESS: Final = {"initialDelaySeconds": 1, "periodSeconds": 5}
 """The pace for a container without a readiness probe. It gets one, so that pods that reach no node stop a rollout."""
 KUBELET_HEADERS: Final = {"User-Agent": "kube-probe/1", "Accept": "*/*"}
@@ -78,6 +80,7 @@ def wrap_probes(container: Json, *, needs_readiness: bool, verdict_file: str = "
     probes = {kind: _read(container[kind], _Probe, kind) for kind in KINDS if container.get(kind)}
     timeouts = {kind: probe.timeout_seconds or 1 for kind, probe in probes.items()}
     checks = {kind: _check(container, probe, kind, timeouts[kind]) for kind, probe in probes.items()}
+    timeouts |= {kind: timeouts[kind] + GRPC_START_S for kind, probe in probes.items() if probe.grpc}
     once = ["once", *checks["startupProbe"]] if "startupProbe" in probes else []
 
     liveness = _delayed(probes["livenessProbe"], checks["livenessProbe"]) if "livenessProbe" in probes else once

@@ -130,6 +130,12 @@ def test_readiness_has_time_for_the_startup_probe_and_its_own() -> None:
     assert app["readinessProbe"]["timeoutSeconds"] == 9
 
 
+def test_grpc_probe_has_more_time_to_start_but_not_to_answer() -> None:
+    probe = program(livenessProbe={"grpc": {"port": 80}})["livenessProbe"]
+    words = probe["exec"]["command"]
+    assert (probe["timeoutSeconds"], words[words.index("grpc") + 1]) == (6, "1")
+
+
 def test_verdict_file_becomes_a_variable() -> None:
     app = dict(PROGRAM)
     wrap_probes(app, needs_readiness=True, verdict_file="/pod/standby")
