@@ -28,6 +28,15 @@ VARIABLE_VERDICT_FILE: Final = "LEADERLEASE_VERDICT_FILE"
 """The file that says whether a standby is ready, or else why not. Without the variable, it is ready."""
 STANDBY_READY: Final = "ready"
 """The content of that file if the standby is ready."""
+STANDBY_SELECTED: Final = "ServiceSelectsStandby"
+"""Its first word if only a Service keeps the standby from being ready."""
+VARIABLE_GRACE: Final = "LEADERLEASE_POD_GRACE_SECONDS"
+"""How long the program has to end at a handover. Without the variable, it has no limit."""
+
+
+def is_proven(verdict: str) -> bool:
+    """Return whether the content of the verdict file shows that the pod's revision has passed its trial."""
+    return verdict.partition(":")[0] in (STANDBY_READY, STANDBY_SELECTED)
 
 
 def command(script: str, directory: str = DIRECTORY) -> list[str]:

@@ -4,6 +4,8 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.conventions import singleton
+
 HELD: Final = "Held"
 UNKNOWN: Final = "Unknown"
 
@@ -76,7 +78,7 @@ ENDPOINT_MISSING: Final = "EndpointMissing"
 # The pods with the label of a singleton.
 REVISION_ON_TRIAL: Final = "RevisionOnTrial"
 REVISION_FAILED: Final = "RevisionFailed"
-SERVICE_SELECTS_STANDBY: Final = "ServiceSelectsStandby"
+SERVICE_SELECTS_STANDBY: Final = singleton.STANDBY_SELECTED
 OTHER_WORKLOAD: Final = "OtherWorkload"
 
 # A workload without a candidate among its pods.

@@ -1,5 +1,6 @@
 """The settings of ``leaderlease run``, and the errors for a command that cannot be started."""
 
+import math
 import os
 import shutil
 import signal
@@ -51,6 +52,7 @@ class RunConfig:
         outer_runs: The ``leaderlease run`` processes that enclose this process.
         ending_signals: The signals that make the wrapper exit while CMD is not running.
         stop_signal: What CMD gets when its term ends. For the wrapper, it means the same as SIGTERM.
+        step_down_grace_s: How long CMD has to end after a request to step down.
     """
 
     argv: tuple[str, ...]
@@ -69,6 +71,7 @@ class RunConfig:
     outer_runs: nesting.OuterRuns = field(default_factory=nesting.OuterRuns)
     ending_signals: frozenset[int] = signals.ENDING
     stop_signal: int = signal.SIGTERM
+    step_down_grace_s: float = math.inf
 
 
 def check_run_config(config: RunConfig) -> None:

@@ -20,13 +20,14 @@ import pytest
 import trustme
 
 from leaderlease.conventions import singleton
+from leaderlease.run.singleton.probe import UNPROBED_S
 from leaderlease.run.singleton.state import LEADER, STANDBY, STARTING
 from support.durations import LONG_LEASE
 from support.grpc_health import NOT_SERVING, SERVING, UNKNOWN, HealthServer
 from support.refusals import names
 from support.singletons import ADDRESS, FIPS, Container
 from support.tables import first_in_ci
-from support.waiting import until
+from support.waiting import PATIENCE_S, until
 from support.wrappers import SHELL, Runs, end, is_alive, next_line
 
 type Make = Callable[..., Container]
@@ -118,6 +119,17 @@ def test_probes_follow_an_election_and_a_handover(runs: Runs, container: Make) -
     assert next_line(second) == "up"
     assert [bool(pod.probe("liveness")) for pod in pods] == [False, True]
     assert [bool(pod.probe("readiness")) for pod in pods] == [False, True]
+
+
+def test_program_that_ignores_a_handover_is_killed_after_the_grace_period(runs: Runs, container: Make) -> None:
+    deaf = container("sh", "-c", "trap '' TERM; echo $$; exec sleep 600")
+    first = start(runs, deaf, LEADERLEASE_IDENTITY="a", **{singleton.VARIABLE_GRACE: "1"})
+    pid = int(next_line(first))
+    second = start(runs, container("sh", "-c", "echo up; exec sleep 600"), LEADERLEASE_IDENTITY="b")
+    until("it is a candidate", lambda: "b" in runs.ask(lambda client: client.get(runs.lease)).candidates)
+    runs.ask(lambda client: client.step_down(runs.lease, "b"))
+    assert next_line(second) == "up"
+    assert (is_alive(pid), first.poll()) == (False, None)
 
 
 def test_wrapper_that_reaches_no_node_is_alive_but_not_ready_whatever_its_container_was_before(
@@ -349,7 +361,7 @@ def test_check_does_not_count_if_the_term_ends_while_it_runs(container: Make, tm
 def test_verdict_decides_only_the_readiness_of_a_standby(
     container: Make, tmp_path: Path, content: str | None, failure: str
 ) -> None:
-    made = leader(container, livenessProbe=PASSES)
+    made = leader(container, livenessProbe=PASSES, readinessProbe=PASSES)
     made.environment[singleton.VARIABLE_VERDICT_FILE] = str(tmp_path / "verdict")
     if content is not None:
         (tmp_path / "verdict").write_text(content)
@@ -358,6 +370,22 @@ def test_verdict_decides_only_the_readiness_of_a_standby(
     found = made.probe("readiness")
     assert failure in found if failure else found == ""
     assert made.probe("liveness") == ""
+
+
+@pytest.mark.parametrize(
+    ("verdict", "is_ready_at_once"),
+    [("", False), ("RevisionOnTrial: wait", False), ("ServiceSelectsStandby: web", True), ("ready", True)],
+)
+def test_program_without_a_probe_must_run_for_a_while_in_its_trial(
+    container: Make, tmp_path: Path, verdict: str, is_ready_at_once: bool
+) -> None:
+    made = container()
+    made.environment[singleton.VARIABLE_VERDICT_FILE] = str(tmp_path / "verdict")
+    (tmp_path / "verdict").write_text(verdict)
+    age(made, -PATIENCE_S)  # however slow the probe is
+    assert (made.probe("readiness") == "") == is_ready_at_once
+    age(made, UNPROBED_S)
+    assert made.probe("readiness") == ""
 
 
 @pytest.mark.parametrize(

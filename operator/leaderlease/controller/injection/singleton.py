@@ -11,7 +11,14 @@ from leaderlease.base.manifest.workloads import BadField, list_at, value_at
 from leaderlease.controller.injection.error_fields import container_path
 from leaderlease.controller.injection.singleton_probes import wrap_probes
 from leaderlease.controller.injection.sizing import MIB, quantity
-from leaderlease.controller.kube.pods import PROBE_PERIOD_S, containers_of, is_batch, lease_names, singleton_container
+from leaderlease.controller.kube.pods import (
+    PROBE_PERIOD_S,
+    containers_of,
+    grace_period_s,
+    is_batch,
+    lease_names,
+    singleton_container,
+)
 from leaderlease.controller.kube.resource import LABEL_INJECT, LABEL_ROLE, TRIAL_S, Json
 from leaderlease.conventions import singleton
 from leaderlease.conventions.singleton import DIRECTORY, MARKER
@@ -147,7 +154,9 @@ def add_wrapper(spec: Json, container: Json, *, copier: Json, verdict_file: str 
         refuse_container(spec, container, str(error))
     container["command"] = [*singleton.command(singleton.WRAPPER), *container["command"][1:]]
     address = {"name": singleton.VARIABLE_ADDRESS, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}
-    container["env"] = [address, *(container.get("env") or ())]
+    # The kubelet would kill a program that ignores its signal. Its rollout now waits for a handover instead.
+    grace = [{"name": singleton.VARIABLE_GRACE, "value": str(grace_period_s(spec))}] if verdict_file else []
+    container["env"] = [address, *grace, *(container.get("env") or ())]
     container["volumeMounts"] = [
         *(container.get("volumeMounts") or ()),
         {"name": COPY, "mountPath": DIRECTORY, "readOnly": True},

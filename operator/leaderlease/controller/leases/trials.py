@@ -24,7 +24,6 @@ from leaderlease.controller.kube.lease_status import RevisionStatus, TermStatus
 from leaderlease.controller.kube.pods import Pod, Standby, is_admitted
 from leaderlease.controller.kube.timestamps import milliseconds
 from leaderlease.controller.leases.observed import Observed
-from leaderlease.conventions.singleton import STANDBY_READY
 from leaderlease.errors import LeaseLost
 
 REVISIONS_MAX: Final = 32
@@ -117,7 +116,7 @@ def _next_verdict(seen: Observed, old: RevisionStatus, pods: Sequence[Pod]) -> R
     if old.verdict == Verdict.PROVEN:
         return old
     # The annotations outlast a status that was lost with its LeaderLease.
-    if any(pod.is_ready or (pod.standby and pod.standby.code == STANDBY_READY) for pod in pods):
+    if any(pod.is_ready or (pod.standby and not pod.standby.is_unproven) for pod in pods):
         return RevisionStatus(old.name, Verdict.PROVEN, workload=old.workload)
     term = seen.history.term
     leader = next((pod for pod in pods if _leads(seen, pod) and not pod.is_terminating), None)

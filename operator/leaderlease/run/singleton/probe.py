@@ -21,7 +21,7 @@ import os
 import sys
 import time
 
-from leaderlease.conventions.singleton import STANDBY_READY, VARIABLE_VERDICT_FILE
+from leaderlease.conventions.singleton import STANDBY_READY, VARIABLE_VERDICT_FILE, is_proven
 from leaderlease.run.singleton.isolation import program_environment
 from leaderlease.run.singleton.state import LEADER, STANDBY, State
 
@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from typing import Final
 
 UNDECIDED: Final = "the program is still starting"
+UNPROBED_S: Final = 10
+"""How long a program without a probe must run in its trial. Otherwise one that exits at its start could pass."""
 NO_VERDICT: Final = "no pod of this revision has been ready as the leader yet; see the LeaderLease"
 
 
@@ -43,6 +45,8 @@ def main(script: str, kind: str, *check: str) -> str:
             print(f"the wrapper cannot learn that the container is being stopped: {error}")
     role, start = state.read()
     if role == LEADER:
+        if kind == "readiness" and not check and not is_proven(_verdict() or STANDBY_READY):
+            check = ("after", str(UNPROBED_S))
         failure = _check(list(check), kind, state, start)
         if kind == "preStop" or state.read() == (role, start):
             return "" if (kind, failure) == ("liveness", UNDECIDED) else failure
