@@ -19,6 +19,7 @@ from typing import Any
 import pytest
 import trustme
 
+from leaderlease.controller.injection.singleton_workloads import WITHOUT_PERIOD
 from leaderlease.conventions import singleton
 from leaderlease.run.singleton.probe import UNPROBED_S
 from leaderlease.run.singleton.state import LEADER, STANDBY, STARTING
@@ -202,6 +203,15 @@ def test_bad_variable_is_named(runs: Runs, container: Make, variable: str, word:
     code, _, err = end(start(runs, container(), **{f"LEADERLEASE_{variable}": "soon"}))
     assert code == 2
     names(err, f"LEADERLEASE_{variable}", word)
+
+
+def test_job_that_is_started_by_hand_runs_in_a_finished_period_and_leaves_it_finished(
+    runs: Runs, container: Make
+) -> None:
+    tick = {"LEADERLEASE_ONCE_PER": "0 0 1 1 *", "LEADERLEASE_TIMEZONE": "UTC", "LEADERLEASE_AT_MOST_ONCE": "true"}
+    by_hand = tick | WITHOUT_PERIOD
+    ends = [end(start(runs, container("echo", "ran"), **one))[:2] for one in (tick, by_hand, by_hand, tick)]
+    assert ends == [(0, "ran\n"), (0, "ran\n"), (0, "ran\n"), (0, "")]
 
 
 def test_field_in_the_name_of_a_job_is_refused(runs: Runs, container: Make) -> None:

@@ -14,10 +14,9 @@ from leaderlease.base.manifest.workloads import BadField, list_at, replaced, val
 from leaderlease.base.parsing.names import LABEL_FORM, is_label
 from leaderlease.base.parsing.values import refuse, split_list
 from leaderlease.controller.injection.error_fields import annotation_path, container_path, located
-from leaderlease.controller.injection.singleton import mentions_marker, refuse_container
+from leaderlease.controller.injection.singleton import check_markers, refuse_container
 from leaderlease.controller.kube.pods import (
     MESH_PROXIES,
-    application_container,
     containers_of,
     is_batch,
     is_windows,
@@ -51,7 +50,7 @@ def has_label(pod: Json) -> bool:
 
 def is_wrapped(pod: Json) -> bool:
     """Return whether a singleton has been injected."""
-    program = singleton_container(pod["spec"])
+    program = singleton_container(pod.get("spec") or {})
     return program is not None and program["command"][0] != MARKER and sidecar_state(pod) == DIRECT
 
 
@@ -68,12 +67,14 @@ def translate(pod: Json) -> Json:
     _check_accept(pod)
     _check_state(pod)
     spec = pod["spec"]
-    program = singleton_container(spec)
-    if program is None and any(map(mentions_marker, containers_of(spec))):
-        return pod  # The check of the markers says what is wrong with it.
-    program = program or _only_program(pod)
-    command = program.get("command") or _annotated_command(pod, program)
-    marked = {**program, "command": command if singleton_container(spec) else [MARKER, *command]}
+    if (program := singleton_container(spec)) is not None:
+        command = program["command"]
+    else:
+        check_markers(pod)  # It refuses a marker in any other place.
+        program = _only_program(pod)
+        words = program.get("command") or _annotated_command(pod, program)
+        command = words if words[:1] == [MARKER] else [MARKER, *words]
+    marked = {**program, "command": command}
     names = [one.get("name") for one in program.get("env") or ()]
     if is_batch(spec):
         # Otherwise a Job that loses the lease would start its program again, which only its controller may do.
@@ -110,6 +111,8 @@ def _check_accept(pod: Json) -> None:
 
 def _check_state(pod: Json) -> None:
     """Refuse a pod that injection would leave as it is."""
+    if not list_at(pod, ("spec", "containers")):
+        raise BadField(("spec", "containers"), f"label {LABEL_SINGLETON}: the pod has no containers; add the program")
     if is_windows(pod["spec"]):
         raise BadField(LABEL_PATH, f"label {LABEL_SINGLETON}: a singleton requires Linux; use the SDK in this pod")
     if sidecar_state(pod) == DIRECT or any(one.get("name") == SIDECAR for one in containers_of(pod["spec"])):
@@ -123,32 +126,37 @@ def _check_state(pod: Json) -> None:
 def _only_program(pod: Json) -> Json:
     """Return the container to wrap. A wrong guess would leave the real program running in every pod."""
     containers: list[Json] = pod["spec"]["containers"]
-    name = application_container(pod) or containers[0].get("name")
-    names = [str(one.get("name")) for one in containers if one.get("name") not in MESH_PROXIES]
-    if len(names) > 1 and value_at(pod, annotation_path(ANNOTATION_DEFAULT_CONTAINER)) != name:
-        raise BadField(
-            ("spec", "containers"),
-            f"only one container can be the singleton, and the others run in every pod: set the pod annotation "
-            f"{ANNOTATION_DEFAULT_CONTAINER} to {' or '.join(names)}",
-        )
-    return next(one for one in containers if one.get("name") == name)
+    programs = [one for one in containers if one.get("name") not in MESH_PROXIES] or containers
+    if len(programs) > 1:
+        names = [str(one.get("name")) for one in programs]
+        if (default := value_at(pod, annotation_path(ANNOTATION_DEFAULT_CONTAINER))) not in names:
+            raise BadField(
+                ("spec", "containers"),
+                f"only one container can be the singleton, and the others run in every pod: set the pod annotation "
+                f"{ANNOTATION_DEFAULT_CONTAINER} to {' or '.join(names)}",
+            )
+        return programs[names.index(default)]
+    return programs[0]
 
 
 def _annotated_command(pod: Json, program: Json) -> list[str]:
     """Return the words of the annotation ``command``, which has one of the two forms of a Dockerfile."""
     path = annotation_path(ANNOTATION_COMMAND)
     text = (value_at(pod, path) or "").strip()
-    if not text:
-        also = "" if list_at(program, ("args",)) else " and Cmd"
-        refuse_container(
-            pod["spec"],
-            program,
-            f"it has no command, and the image's is unknown here; write the Entrypoint{also} that `docker inspect "
-            f"{program.get('image')}` shows into command, or into the pod annotation {ANNOTATION_COMMAND}",
-        )
     try:
-        return msgspec.json.decode(text, type=list[str]) if text.startswith("[") else shlex.split(text)
+        words = msgspec.json.decode(text, type=list[str]) if text.startswith("[") else shlex.split(text)
     except (msgspec.DecodeError, ValueError) as error:
         # The value is not shown, because a command line can contain a password.
         allowed = 'words as in a shell, or a JSON list such as ["/app", "serve"]'
         raise BadField(path, f"annotation {ANNOTATION_COMMAND}: {error}; it must be {allowed}") from error
+    has_args = bool(list_at(program, ("args",)))
+    # An empty list says that the image has no entry point, so the arguments begin with the program.
+    if not words and not (text and has_args):
+        refuse_container(
+            pod["spec"],
+            program,
+            f"it has no command, and the image's is unknown here; write the Entrypoint{'' if has_args else ' and Cmd'} "
+            f"that `docker inspect {program.get('image')}` shows into command, or into the pod annotation "
+            f"{ANNOTATION_COMMAND}",
+        )
+    return words

@@ -14,7 +14,7 @@ from leaderlease.base.parsing.values import split_list
 from leaderlease.controller.injection.error_fields import annotation_path, container_path
 from leaderlease.controller.injection.singleton_label import LABEL_PATH, has_label, translate
 from leaderlease.controller.kube.pods import pod_of, singleton_container
-from leaderlease.controller.kube.resource import ANNOTATION_ACCEPT, LABEL_INJECT, LABEL_SINGLETON, Json
+from leaderlease.controller.kube.resource import ANNOTATION_ACCEPT, LABEL_INJECT, LABEL_SINGLETON, Json, controllers_of
 from leaderlease.errors import ConfigError
 
 LONG_RUNNING: Final = ("Deployment", "StatefulSet", "DaemonSet")
@@ -97,20 +97,29 @@ def may_overlap(kind: str, new: Json, old: Json | None) -> bool:
     return not (is_recreated and old is not None and new["spec"].get("replicas") == old["spec"].get("replicas") == 1)
 
 
+def pod_selector(workload: Json) -> str:
+    """Return a label selector that finds at least the pods of a workload.
+
+    It omits the labels with the lease, because the pods of a deleted workload may have had another lease, or none.
+    """
+    labels = value_at(workload, ("spec", "selector", "matchLabels")) or {}
+    return ",".join(f"{key}={value}" for key, value in labels.items() if key not in (LABEL_SINGLETON, LABEL_INJECT))
+
+
 def check_change(kind: str, new: Json, old: Json | None, pods: Iterable[Json]) -> None:
     """Refuse to add, remove or rename the lease of a workload while its former pods run, or could return.
 
     Args:
         old: None for a new workload. The pods of a deleted one with the same name may still be terminating.
-        pods: The pods that the workload's selector matches.
+        pods: The pods that :func:`pod_selector` finds.
 
     Raises:
         ConfigError: Two programs would work at once. The message has the next step.
     """
     metadata, spec = new["metadata"], new["spec"]
     name, after = f"{kind.lower()}/{metadata.get('name')}", lease_of(template_of(kind, new))
-    own = ((pod_of(body), lease_of(body)) for body in pods)
-    left = [(pod.name, lease) for pod, lease in own if pod.workload == name and lease != after and not pod.is_over]
+    own = (body for body in pods if pod_of(body).workload == name or _is_orphan(kind, new, body))
+    left = [(pod.name, lease_of(body)) for body in own if lease_of(body) != after and not (pod := pod_of(body)).is_over]
     before = lease_of(template_of(kind, old)) if old is not None else left[0][1] if left else after
     kubectl = f"kubectl -n {metadata.get('namespace')}"
     if old is not None and kind == "DaemonSet":
@@ -118,12 +127,21 @@ def check_change(kind: str, new: Json, old: Json | None, pods: Iterable[Json]) -
     elif old is not None and old["spec"].get("replicas"):
         step = f"first run `{kubectl} scale {name} --replicas=0`, and wait until its pods are gone"
     elif left:
-        step = f"wait until its pods are gone, such as {left[0][0]}"
+        step = f"wait until its former pods are gone, such as {left[0][0]}, or delete them"
     elif old is not None and (spec.get("paused") or value_at(spec, ("updateStrategy", "rollingUpdate", "partition"))):
         step = f"{'spec.paused' if spec.get('paused') else 'the partition'} would bring back the old pods, so remove it"
     else:
         return
     raise ConfigError(f"pods with {_told(before)} would work beside pods with {_told(after)}; {step}, then try again")
+
+
+def _is_orphan(kind: str, workload: Json, pod: Json) -> bool:
+    """Return whether the workload would adopt a pod that ``kubectl delete --cascade=orphan`` has left behind.
+
+    The pods of a Deployment keep their ReplicaSet, and with it their workload.
+    """
+    has_name = pod["metadata"].get("generateName") == f"{workload['metadata'].get('name')}-"
+    return kind != "Deployment" and has_name and not controllers_of(pod)
 
 
 def _told(lease: str) -> str:
@@ -134,6 +152,9 @@ def variables_by_hand(job: Json) -> tuple[Path, list[Json]] | None:
     """Return the place and the new variables of a singleton's Job that a person has started, or None for any other.
 
     Such a Job is no repetition of a tick. With the CronJob's period, it would be complete without having run.
+
+    Raises:
+        BadField: Its pods cannot run as a singleton.
     """
     template = template_of("Job", job)
     if value_at(job, annotation_path(ANNOTATION_BY_HAND)) != "manual" or not lease_of(template):

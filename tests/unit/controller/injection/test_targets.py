@@ -57,6 +57,13 @@ def test_webhook_skips_pods_of_another_installation(targets: Targets) -> None:
     assert find(targets, "not-there-yet").missing == ("not-there-yet",)
 
 
+def test_replica_that_is_starting_does_not_know_whether_it_is_alone(targets: Targets) -> None:
+    assert not targets.is_alone()
+    targets.lists.synced.clear()
+    with pytest.raises(NotReady):
+        targets.is_alone()
+
+
 def test_webhook_injects_nothing_while_the_nodes_are_too_old_for_its_sidecar(targets: Targets) -> None:
     metadata = {"name": "default", "uid": "uid", "resourceVersion": "1000"}
     status = {"members": [{"name": "node-0", "version": "0.12.0"}]}
