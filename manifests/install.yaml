@@ -1592,7 +1592,9 @@ webhooks:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}
     matchConditions:
       - name: is-not-wrapped
-        expression: "!object.spec.?containers.orValue([]).exists(c, c.?command[?0].orValue('') == '/leaderlease/ld.so')"
+        expression: >-
+          object.spec.containers == null ||
+          !object.spec.containers.exists(c, c.?command[?0].orValue('') == '/leaderlease/ld.so')
     clientConfig:
       service: {name: leaderlease-webhook, namespace: leaderlease-system, path: /singleton, port: 443}
   # Reviews the workloads of singletons. No other workload matches the conditions, so it does not need the operator.
@@ -1607,12 +1609,14 @@ webhooks:
       - {apiGroups: [batch], apiVersions: [v1], resources: [jobs], operations: [CREATE], scope: Namespaced}
     matchConditions:
       # The label also counts if it is misplaced or misspelt. A Job that is started by hand needs only the marker.
+      # The search for a misspelling is bounded, because the API server refuses an object for which it costs too much.
       - name: has-label
         expression: >-
           [object, oldObject].exists(w, w != null &&
             [w.?metadata, w.?spec.?template.?metadata, w.?spec.?jobTemplate.?metadata, w.?spec.?jobTemplate.?spec.?template.?metadata].exists(m,
-              [m.?labels, m.?annotations].exists(keys,
-                keys.orValue({}).exists(key, key.matches('(?i)^leader-?leases?[.][a-z.]+/sin'))))) ||
+              [m.?labels.orValue({}), m.?annotations.orValue({})].exists(keys,
+                'leaderlease.dev/singleton' in keys ||
+                size(keys) <= 100 && keys.exists(key, key.matches('(?i)^leader-?leases?[.][a-z.]+/sin'))))) ||
           object.?metadata.?annotations[?'cronjob.kubernetes.io/instantiate'].hasValue() &&
             object.?spec.?template.?spec.?containers.orValue([]).exists(c, c.?command[?0].orValue('') == '/leaderlease/run')
       - name: changes-template-or-label
