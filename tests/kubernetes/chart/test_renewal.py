@@ -78,7 +78,11 @@ class Site:
 
     def bundles(self) -> set[str]:
         """Return the caBundles of the webhooks."""
-        return {one["clientConfig"]["caBundle"] for one in self._api.get(self._webhooks)["webhooks"]}
+        return {one["clientConfig"]["caBundle"] for one in self.entries()}
+
+    def entries(self) -> list[Any]:
+        """Return the webhooks."""
+        return list(self._api.get(self._webhooks)["webhooks"])
 
     def patch(self, name: str, body: dict[str, Any]) -> None:
         """Patch a Secret without changing its field managers."""
@@ -103,7 +107,8 @@ class Site:
         chart's own webhook no longer matches that request.
         """
         found = self._api.get(self._webhooks)
-        entry = {**found["webhooks"][2], "clientConfig": {"url": url, "caBundle": base64.b64encode(bundle).decode()}}
+        [entry] = [one for one in found["webhooks"] if one["name"] == "certificates.leaderlease.dev"]
+        entry = {**entry, "clientConfig": {"url": url, "caBundle": base64.b64encode(bundle).decode()}}
         # Webhooks are called in the order of their configurations' names.
         body = {"apiVersion": found["apiVersion"], "kind": found["kind"], "metadata": {"name": f"a-{self.namespace}"}}
         self._api.apply({**body, "webhooks": [entry]}, WEBHOOKS)
