@@ -330,7 +330,7 @@ def test_alerts_include_a_command_that_shows_their_runbook(helm: Helm, url: str,
 
 def test_injection_webhook_selects_only_labelled_pods(helm: Helm) -> None:
     """An operator outage must not affect unrelated pods or the quorum's nodes."""
-    [webhook, _, _] = pick(helm.objects("defaults"), "MutatingWebhookConfiguration")["webhooks"]
+    [webhook, *_] = pick(helm.objects("defaults"), "MutatingWebhookConfiguration")["webhooks"]
     assert webhook["namespaceSelector"]["matchExpressions"][0]["values"] == list(EXCLUDED_BY_DEFAULT)
     assert webhook["failurePolicy"] == "Ignore"
     assert webhook["clientConfig"]["service"]["path"] == "/mutate"

@@ -33,8 +33,8 @@ def policies(objects: list[dict[str, Any]]) -> list[dict[str, Any]]:
 def test_chart_has_the_policies_of_the_manifests_and_keeps_them_with_the_definitions(helm: Helm) -> None:
     rendered = policies(helm.objects("defaults"))
     assert [one["spec"] for one in rendered] == [one["spec"] for one in policies(read(POLICIES.read_text()))]
-    assert [one["metadata"]["annotations"] for one in rendered] == [{"helm.sh/resource-policy": "keep"}] * 4
-    assert ["annotations" in one["metadata"] for one in policies(helm.objects("definitions go"))] == [False] * 4
+    assert [one["metadata"]["annotations"] for one in rendered] == [{"helm.sh/resource-policy": "keep"}] * 6
+    assert ["annotations" in one["metadata"] for one in policies(helm.objects("definitions go"))] == [False] * 6
 
 
 def test_policies_stay_without_an_operator_and_need_no_more_rights_than_the_definitions(helm: Helm) -> None:
@@ -216,11 +216,11 @@ def test_l20_seal_outlasts_helm_uninstall(helm: Helm, tmp_path_factory: pytest.T
         assert ("leaseEndpoint.allow has no effect" in notes) == (api.version < (1, 30))
         helm.uninstall(api, "leaderlease", NAMESPACE)
         if api.version >= (1, 30):
-            assert len(kubectl(api, "get", "-f", str(POLICIES), "-o", "name").splitlines()) == 4
+            assert len(kubectl(api, "get", "-f", str(POLICIES), "-o", "name").splitlines()) == 6
             until("the policy is enforced", lambda: is_enforced(api))
         assert "STATUS: deployed" in helm.upgrade(api, "leaderlease", NAMESPACE, {})
         if api.version >= (1, 30):
             [command] = [one for one in commands([ROOT / "docs" / "install.md"]) if "delete validating" in one]
-            assert kubectl(api, *command.removesuffix("|| true").split()[1:]).count("deleted") == 4
+            assert kubectl(api, *command.removesuffix("|| true").split()[1:]).count("deleted") == 6
     finally:
         api.stop()
