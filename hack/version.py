@@ -17,6 +17,7 @@ ARTIFACT: Final = r"<artifactId>leaderlease</artifactId>\s*<version>"
 PLACES: Final = (
     ("charts/leaderlease/Chart.yaml", r"^(?:version|appVersion): "),
     ("Dockerfile", r'org\.opencontainers\.image\.version="'),
+    ("Dockerfile", IMAGE),
     ("README.md", r"^Version "),
     ("README.md", IMAGE),
     ("docs/**/*.md", IMAGE),

@@ -17,10 +17,13 @@ from leaderlease.base.parsing.names import parse_declarable_name, parse_lease, p
 from leaderlease.base.parsing.times import format_duration, parse_duration, parse_seconds
 from leaderlease.base.parsing.values import LOG_FORMATS, LOG_LEVELS, parse_restriction, parse_switch, refuse
 from leaderlease.conventions.namespace import full_name
+from leaderlease.version import __version__
 
 VARIABLE_PREFIX: Final = "LEADERLEASE_"
 SIMILARITY_MIN: Final = 0.85
 """Minimum difflib similarity at which a variable, a label or an annotation counts as a misspelling of ours."""
+AGENT_IMAGE: Final = f"leaderlease/agent:{__version__}"
+"""The image that injection writes by default. Without a tag, Kubernetes would pull ``latest``, which no release has."""
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 8.4 only

@@ -8,7 +8,9 @@ import pytest
 import trustme
 import yaml
 
+from leaderlease import __version__
 from leaderlease.base.manifest.documents import load
+from leaderlease.cli.operator import operator
 from support.commands import Cli
 from support.pods import flags, make
 from support.refusals import names, refused
@@ -34,6 +36,12 @@ def test_every_workload_kind_is_injected_idempotently(run_inject: Cli, kind: str
     assert f"injected: {kind} default/" in err
     assert out.count("restartPolicy: Always") == 1
     assert run_inject(out)[1] == out
+
+
+def test_default_image_of_command_and_operator_has_the_tag_of_this_release(run_inject: Cli) -> None:
+    pod = yaml.safe_load(run_inject(yaml.safe_dump(workload("Pod"))).out)
+    (option,) = (one for one in operator.params if one.name == "inject_image")
+    assert pod["spec"]["initContainers"][0]["image"] == option.default == f"leaderlease/agent:{__version__}"
 
 
 def test_inject_preserves_other_documents_and_date_like_strings(run_inject: Cli) -> None:
