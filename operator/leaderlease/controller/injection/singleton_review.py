@@ -12,6 +12,7 @@ from leaderlease.controller.injection.parameters import Parameters
 from leaderlease.controller.injection.singleton_label import has_label, is_wrapped, translate
 from leaderlease.controller.injection.singleton_workloads import (
     check_change,
+    check_lease,
     check_workload,
     may_overlap,
     pod_selector,
@@ -20,7 +21,6 @@ from leaderlease.controller.injection.singleton_workloads import (
 )
 from leaderlease.controller.injection.targets import NotReady, PodQuorum, Targets
 from leaderlease.controller.kube.apiserver import Api, ApiError
-from leaderlease.controller.kube.pods import is_batch
 from leaderlease.controller.kube.resource import POD, Json
 from leaderlease.errors import ConfigError
 
@@ -70,9 +70,8 @@ class SingletonReview:
                 raise ConfigError(f"the pods would never be ready, because {why}")
             return None
         admitted = await self.admit(translated)
-        if admitted is not None and admitted[2].sets and not is_batch(pod["spec"]):
-            name = admitted[1].leases[0]
-            raise ConfigError(f"LeaderLease {name!r} has keys or shards, but a singleton needs one without them")
+        if admitted is not None:
+            check_lease(pod, is_set=bool(admitted[2].sets))
         return admitted
 
     async def _check_change(self, kind: str, new: Json, old: Json | None) -> None:

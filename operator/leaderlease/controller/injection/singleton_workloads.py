@@ -13,7 +13,7 @@ from leaderlease.base.manifest.workloads import TEMPLATES, BadField, list_at, va
 from leaderlease.base.parsing.values import split_list
 from leaderlease.controller.injection.error_fields import annotation_path, container_path
 from leaderlease.controller.injection.singleton_label import LABEL_PATH, has_label, translate
-from leaderlease.controller.kube.pods import pod_of, singleton_container
+from leaderlease.controller.kube.pods import is_batch, pod_of, singleton_container
 from leaderlease.controller.kube.resource import ANNOTATION_ACCEPT, LABEL_INJECT, LABEL_SINGLETON, Json, controllers_of
 from leaderlease.errors import ConfigError
 
@@ -85,6 +85,13 @@ def _check_claims(template: Json, claims: Iterable[Json]) -> None:
                 f"each pod has its own volume {name!r}, so a new leader would not have the data; use one shared "
                 f"claim, or if the data may be lost, add claim/{name} to the pod annotation {ANNOTATION_ACCEPT}",
             )
+
+
+def check_lease(pod: Json, *, is_set: bool) -> None:
+    """Raise a ``BadField`` if a labelled pod could never lead, because its LeaderLease has keys or shards."""
+    if is_set and not is_batch(pod["spec"]):
+        why = f"LeaderLease {lease_of(pod)!r} has keys or shards, but a singleton needs one without them"
+        raise BadField(LABEL_PATH, why)
 
 
 def may_overlap(kind: str, new: Json, old: Json | None) -> bool:
