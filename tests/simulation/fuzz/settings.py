@@ -20,8 +20,9 @@ from leaderlease.base.parsing.hosts import parse_address
 from leaderlease.base.parsing.names import parse_identities, parse_leases, parse_name, parse_term
 from leaderlease.base.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
 from leaderlease.base.parsing.values import parse_switch
-from leaderlease.cli import inject as injecting
 from leaderlease.cli import node as node_command
+from leaderlease.cli.inject_input import Input
+from leaderlease.cli.inject_stream import Stream
 from leaderlease.cli.sidecar import configure, sidecar
 from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.controller.injection.inject import Injection
@@ -241,8 +242,7 @@ def _documents(text: str) -> None:
 
 
 def _injected(text: str) -> tuple[str, list[str]]:
-    stream = injecting._Stream(INJECTION, lease="", namespace="default")
-    stream.add_file(text, "the input", is_joined=False)
+    stream = Stream(Input({"the input": text}), INJECTION)
     return "".join(stream.texts), stream.injected
 
 

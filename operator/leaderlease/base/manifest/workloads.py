@@ -236,6 +236,11 @@ def _check_shape(value: Json, shape: type[_Object], path: Path) -> None:
                 shown = "" if isinstance(one, dict | list) else f" {one!r}"
                 reason = f"{part[:-1]} {key}: invalid value{shown}: must be a string; write it in quotes"
                 raise BadField((*path, "metadata", part, key), reason)
+    check_types(value, shape, path)
+
+
+def check_types(value: Json, shape: type[msgspec.Struct], path: Path) -> None:
+    """Raise ``BadField`` if ``value``, which is at ``path`` in its document, does not match ``shape``."""
     try:
         msgspec.convert(value, shape)
     except msgspec.ValidationError as error:

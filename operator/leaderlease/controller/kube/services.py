@@ -13,6 +13,12 @@ from leaderlease.controller.kube.resource import LABEL_ROLE, Json
 from leaderlease.controller.kube.specs import Selector
 
 
+def selector_without_role(spec: Json) -> Selector | None:
+    """Return the selector in a Service's spec, or None if it selects no pods, or selects them by their role."""
+    labels = spec.get("selector") if spec.get("type") != "ExternalName" else None
+    return Selector(labels) if labels and LABEL_ROLE not in labels else None
+
+
 class _Known(msgspec.Struct, frozen=True):
     version: int
     selector: Selector | None
@@ -38,8 +44,7 @@ class Services:
         """Store a Service, unless a newer version is known."""
         metadata, spec = body["metadata"], body.get("spec") or {}
         namespace, name, version = metadata["namespace"], metadata["name"], int(metadata["resourceVersion"])
-        labels = spec.get("selector") if spec.get("type") != "ExternalName" else None
-        selector = Selector(labels) if labels and LABEL_ROLE not in labels else None
+        selector = selector_without_role(spec)
         if (before := self._known.get((namespace, name))) is not None and before.version >= version:
             return []
         gone = self.remove(namespace, name, version)
