@@ -16,6 +16,7 @@ IMAGE: Final = r"leaderlease/(?:agent|operator):"
 ARTIFACT: Final = r"<artifactId>leaderlease</artifactId>\s*<version>"
 PLACES: Final = (
     ("charts/leaderlease/Chart.yaml", r"^(?:version|appVersion): "),
+    ("charts/leaderlease/post-renderer/plugin.yaml", r"^version: "),
     ("Dockerfile", r'org\.opencontainers\.image\.version="'),
     ("Dockerfile", IMAGE),
     ("README.md", r"^Version "),

@@ -113,6 +113,11 @@ def test_the_chart_has_a_license_and_a_readme_that_installs_from_the_registry(di
         assert "leaderlease/LICENSE" in chart.getnames()
 
 
+def test_the_chart_has_the_helm_plugin_of_its_version(dist: Path, tmp_path: Path) -> None:
+    run("tar", "xf", dist / CHART, cwd=tmp_path)
+    assert yaml.safe_load((tmp_path / "leaderlease/post-renderer/plugin.yaml").read_text())["version"] == VERSION
+
+
 @pytest.mark.parametrize("target", ["agent", "operator"])
 def test_a_package_list_is_valid_cyclonedx(dist: Path, target: str) -> None:
     from cyclonedx.validation.json import JsonStrictValidator  # slow to import, and `make test` collects this file
