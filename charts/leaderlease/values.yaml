@@ -294,7 +294,7 @@ webhook:
   evictMissed: true
   # -- Seconds that the API server waits for an answer.
   timeoutSeconds: 5
-  # -- Namespaces whose pods are injected. Default: all except kube-system, kube-public and kube-node-lease.
+  # -- Namespaces whose pods get sidecars. Singletons ignore this and failurePolicy. Default: all except kube-system, kube-public and kube-node-lease.
   namespaceSelector: {}
   # -- Additional annotations of the MutatingWebhookConfiguration.
   annotations: {}

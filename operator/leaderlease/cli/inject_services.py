@@ -13,7 +13,7 @@ from leaderlease.controller.injection.error_fields import annotation_path
 from leaderlease.controller.kube.index import Index
 from leaderlease.controller.kube.pods import is_batch
 from leaderlease.controller.kube.resource import ANNOTATION_ACCEPT, LABEL_ROLE
-from leaderlease.controller.kube.services import selector_without_role
+from leaderlease.controller.kube.services import is_headless, selector_without_role
 from leaderlease.controller.kube.specs import Selector
 
 SELECTOR: Final[Path] = ("spec", "selector")
@@ -28,7 +28,7 @@ class _Template:
     """The pods of a workload.
 
     Attributes:
-        accepted: The Services that may select its standbys, as ``service/NAME``.
+        accepted: The Services that may select its standbys, as ``service/NAME``. A governing one is ``headless/NAME``.
     """
 
     owner: Found
@@ -63,7 +63,7 @@ class Services:
             return
         accepted = set(split_list(value_at(pod, annotation_path(ANNOTATION_ACCEPT)) or "") if is_singleton else ())
         if found.item.kind == "StatefulSet" and (governing := value_at(found.item.body, ("spec", "serviceName"))):
-            accepted.add(f"service/{governing}")
+            accepted.add(f"headless/{governing}")
         labels = {key: value for key, value in labels.items() if isinstance(value, str)}
         for namespace in (self._input.namespace_of(found), ANYWHERE):
             self._index.add(namespace, str(len(self._templates)), (("label", *label) for label in labels.items()))
@@ -86,7 +86,8 @@ class Services:
         selected = self._select(self._input.namespace_of(service), selector)
         if not selected.singletons:
             return self._why_elsewhere(service, self._select(ANYWHERE, selector).singletons[:1])
-        if selected.accepted[entry] == len(selected.singletons):
+        is_governing = is_headless(service.item.body["spec"]) and selected.accepted[f"headless/{service.name}"]
+        if is_governing or selected.accepted[entry] == len(selected.singletons):
             return ""
         if not selected.accepted[entry] and not selected.others:
             return {**labels, LABEL_ROLE: "leader"}

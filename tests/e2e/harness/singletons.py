@@ -4,6 +4,8 @@ import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+import yaml
+
 from cluster.samples import LEDGER, REDIS, TALLY
 from e2e.harness import kube, stock
 from e2e.harness.pod_logs import polling
@@ -11,6 +13,7 @@ from e2e.harness.runs import Run, Runs
 from e2e.harness.work import Json
 
 MARKER = "/leaderlease/run"
+LABEL = "leaderlease.dev/singleton"
 WRAPPER = "leaderlease-wrapper"
 """The init container."""
 REPLICAS = 2
@@ -20,7 +23,7 @@ RESOURCES = {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory":
 CONTAINERS: Mapping[str, Json] = {
     "ledger": {
         "image": LEDGER,
-        "command": [MARKER, "/ledger"],
+        "command": ["/ledger"],
         "ports": [{"name": "http", "containerPort": 8080}],
         "startupProbe": {"httpGet": {"path": "/healthz", "port": "http"}, "periodSeconds": 5, "failureThreshold": 30},
         "livenessProbe": {"httpGet": {"path": "/healthz", "port": "http"}},
@@ -29,7 +32,7 @@ CONTAINERS: Mapping[str, Json] = {
     },
     "redis": {
         "image": REDIS,
-        "command": [MARKER, "redis-server"],
+        "command": ["redis-server"],
         "args": ["--port", "$(PORT)", "--save", ""],
         "env": [{"name": "PORT", "value": "6380"}],
         "ports": [{"name": "redis", "containerPort": 6380}],
@@ -38,7 +41,7 @@ CONTAINERS: Mapping[str, Json] = {
     },
     "tally": {
         "image": TALLY,
-        "command": [MARKER, "/tally"],
+        "command": ["/tally"],
         "livenessProbe": {"exec": {"command": ["/tally", "check"]}},
         "readinessProbe": {"tcpSocket": {"port": 9000}, "periodSeconds": 3},
     },
@@ -52,10 +55,16 @@ def variables(**values: str) -> list[Json]:
 
 
 def without_wrapper(template: Json) -> Json:
-    """Remove the label and the marker from a pod template, and return it."""
-    del template["metadata"]["labels"]["leaderlease.dev/inject"]
-    (container,) = template["spec"]["containers"]
-    container["command"] = container["command"][1:]
+    """Remove the label from a pod template, and return it."""
+    del template["metadata"]["labels"][LABEL]
+    return template
+
+
+def with_marker(template: Json) -> Json:
+    """Replace the label of a pod template with the injection label and the marker, and return it."""
+    labels, (container,) = template["metadata"]["labels"], template["spec"]["containers"]
+    labels["leaderlease.dev/inject"] = labels.pop(LABEL)
+    container["command"] = [MARKER, *container["command"]]
     return template
 
 
@@ -104,7 +113,7 @@ class Singletons:
             },
             "topologySpreadConstraints": [spread],
         }
-        return {"metadata": {"labels": {"app": name, "leaderlease.dev/inject": name}}, "spec": pod}
+        return {"metadata": {"labels": {"app": name, LABEL: name}}, "spec": pod}
 
     def workload(self, name: str, template: Json | None = None, kind: str = "Deployment", **spec: Any) -> Json:
         """Return a Deployment or a StatefulSet."""
@@ -133,6 +142,34 @@ class Singletons:
     def events(self, reason: str) -> list[Json]:
         """Return the Events of the namespace that have a reason."""
         return list(kube.get("events", "-n", self.space, f"--field-selector=reason={reason}") or ())
+
+    def refusal(self, *bodies: Json) -> str:
+        """Apply objects that must be refused, and return kubectl's output."""
+        text = kube.kubectl("apply", "--server-side", "-f", "-", stdin=yaml.safe_dump_all(bodies), is_checked=False)
+        assert "leaderlease: " in text, text
+        return text
+
+    def wait_cause(self, name: str, cause: str) -> str:
+        """Wait until a LeaderLease is not ready for this cause, and return the message."""
+
+        def look() -> str:
+            conditions = (kube.get("leaderlease", name, "-n", self.space).get("status") or {}).get("conditions", ())
+            ready = next((one for one in conditions if one["type"] == "Ready"), {})
+            return ready["message"] if (ready.get("status"), ready.get("reason")) == ("False", cause) else ""
+
+        return kube.until(f"{name} has the cause {cause}", look, kube.SETTLE_TIMEOUT_S, POLL_S)
+
+    def ready_pods(self, *names: str) -> set[str]:
+        """Return the UIDs of the ready pods of some workloads."""
+        return {pod["metadata"]["uid"] for pod in self.pods(*names) if kube.says_ready(pod["status"])}
+
+    def wait_refused_as_standby(self, cause: str) -> None:
+        """Wait until the kubelet has failed the probe of a standby with this text."""
+        kube.until(
+            f"a probe says {cause}",
+            lambda: any(cause in one["message"] for one in self.events("Unhealthy")),
+            poll_s=POLL_S,
+        )
 
     def settled(self, *names: str, replicas: int = REPLICAS) -> list[Run]:
         """Wait until all pods are ready, and the program listens in the pod that is marked as the leader."""

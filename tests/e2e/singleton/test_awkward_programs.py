@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.singletons import CONTAINERS, MARKER, POLL_S, REPLICAS, Singletons, at_a_node, variables
+from e2e.harness.singletons import CONTAINERS, POLL_S, REPLICAS, Singletons, at_a_node, variables, with_marker
 from e2e.harness.work import Json
 from leaderlease.controller.leases.handover import HUNG_S, START_TOGETHER_MAX_S
 from leaderlease.conventions import singleton
@@ -85,7 +85,7 @@ def test_hung_program_keeps_the_lease_until_the_kubelet_has_killed_it(singletons
 def test_program_under_a_shell_saves_its_data_at_a_handover(singletons: Singletons) -> None:
     script = 'cd /data && redis-server --port "$PORT" --save "3600 1" --rdb-key-save-delay 1000000; echo ended'
     mounts = [{"name": "data", "mountPath": "/data"}]
-    template = singletons.template("redis", command=[MARKER, "sh", "-c", script], args=[], volumeMounts=mounts)
+    template = singletons.template("redis", command=["sh", "-c", script], args=[], volumeMounts=mounts)
     template["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
     kube.apply(singletons.lease("redis"), singletons.workload("redis", template))
     (first,) = singletons.settled("redis")
@@ -93,6 +93,19 @@ def test_program_under_a_shell_saves_its_data_at_a_handover(singletons: Singleto
     singletons.transfer(first)
     singletons.successors([first])
     assert kube.until("it has saved", lambda: "DB saved on disk" in first.said)
+
+
+def test_file_of_an_earlier_term_is_gone_with_the_option_once(singletons: Singletons) -> None:
+    script = '[ -e /tmp/pid ] && exit 73; : > /tmp/pid; exec redis-server --port "$PORT" --save ""'
+    env = variables(PORT="6380", LEADERLEASE_ONCE="true")
+    first = singletons.start("redis", command=["sh", "-c", script], args=[], env=env)
+    singletons.transfer(first)
+    (second,) = singletons.successors([first])
+    kube.until("the container has restarted", lambda: singletons.restarts("redis"), poll_s=POLL_S)
+    assert singletons.settled("redis") == [second]
+    singletons.transfer(second)
+    assert singletons.successors([second])[0].uid == first.uid
+    assert 73 not in exit_codes(singletons, "redis")
 
 
 @pytest.mark.parametrize("hook", [None, {"sleep": {"seconds": 1}}], ids=["no-hook", "sleep"])
@@ -127,10 +140,12 @@ def test_program_whose_startup_probe_never_passes_is_restarted(singletons: Singl
 
 
 @pytest.mark.parametrize("defect", ["BROKEN=1", "WARM_UP=1h"], ids=["exits", "never-listens"])
-def test_broken_release_stops_the_rollout_until_it_is_undone(singletons: Singletons, defect: str) -> None:
+def test_broken_release_with_only_the_marker_is_stopped_by_min_ready_seconds(
+    singletons: Singletons, defect: str
+) -> None:
     kube.apply(
         singletons.lease("ledger", preference={"policy": "NewestReplicaSet"}),
-        singletons.workload("ledger", minReadySeconds=MIN_READY_S),
+        singletons.workload("ledger", with_marker(singletons.template("ledger")), minReadySeconds=MIN_READY_S),
     )
     singletons.kubectl("rollout", "status", "deployment/ledger", "--timeout=120s")
     good = {pod["metadata"]["uid"] for pod in singletons.pods("ledger")}

@@ -8,7 +8,7 @@ import pytest
 from e2e.harness import kube
 from e2e.harness.reigns import boottime_ms
 from e2e.harness.runs import Run
-from e2e.harness.singletons import ALL, POLL_S, WRAPPER, Singletons
+from e2e.harness.singletons import ALL, POLL_S, WRAPPER, Singletons, with_marker
 
 LAST_WORDS = {"ledger": "stops", "redis": "Redis is now ready to exit, bye bye...", "tally": "stops"}
 
@@ -111,8 +111,10 @@ def test_programs_keep_working_and_fail_over_while_api_server_is_down(singletons
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_pod_that_missed_the_webhook_never_starts_its_program_and_is_replaced(singletons: Singletons) -> None:
-    before = singletons.start_all()
+def test_marked_pod_that_missed_the_webhook_never_starts_its_program_and_is_replaced(singletons: Singletons) -> None:
+    marked = (singletons.workload(name, with_marker(singletons.template(name))) for name in ALL)
+    kube.apply(*map(singletons.lease, ALL), *marked)
+    before = singletons.settled(*ALL)
     standbys = {pod["metadata"]["name"] for pod in singletons.pods(*ALL)} - {run.pod for run in before}
 
     def failed_twice() -> set[str]:

@@ -10,7 +10,7 @@ import yaml
 
 from e2e.harness import kube
 from e2e.harness.runs import Run
-from e2e.harness.singletons import ALL, MARKER, POLL_S, WRAPPER, Singletons, variables
+from e2e.harness.singletons import ALL, POLL_S, WRAPPER, Singletons, variables, with_marker
 from e2e.harness.work import Json, example
 from support.documented import shown, type_in
 
@@ -93,18 +93,34 @@ def _two_ticks() -> list[datetime]:
     return [datetime.fromtimestamp(at, ZoneInfo(ZONE)) for at in (first, first + 60)]
 
 
-def test_cronjob_in_an_empty_image_runs_once_per_tick(singletons: Singletons) -> None:
+def _job_template(singletons: Singletons, env: list[Json]) -> Json:
+    template = singletons.template("report", command=["/ledger", "job"], env=env)
+    (container,) = template["spec"]["containers"]
+    kept = {key: container[key] for key in ("name", "image", "command", "env", "resources", "securityContext")}
+    return {**template, "spec": {"restartPolicy": "Never", "containers": [kept]}}
+
+
+@pytest.mark.parametrize("period", ["", "30 2 1 1 *"], ids=["label-alone", "once-per"])
+def test_jobs_that_are_started_by_hand_run_one_after_the_other(singletons: Singletons, period: str) -> None:
+    env = variables(LEADERLEASE_ONCE_PER=period, LEADERLEASE_TIMEZONE=ZONE) if period else []
+    job = {"spec": {"backoffLimit": 0, "template": _job_template(singletons, env)}}
+    cron = singletons.body("batch/v1", "CronJob", "report", spec={"schedule": "30 2 1 1 *", "jobTemplate": job})
+    kube.apply(singletons.lease("report", readyWhen="Declared"), cron)
+    singletons.kubectl("wait", "leaderlease/report", "--for=condition=Ready", "--timeout=120s")
+    for name in ("report-a", "report-b"):
+        singletons.kubectl("create", "job", name, "--from=cronjob/report")
+    singletons.kubectl("wait", "jobs", "--all", "--for=condition=Complete", "--timeout=120s")
+    assert ["finished" in run.said for run in singletons.runs.of("report")] == [True, True]
+
+
+def test_cronjob_with_the_marker_and_a_period_runs_once_per_tick(singletons: Singletons) -> None:
     """Each tick gets a second Job: the first tick at once, and the second after its own Job has completed."""
     kube.apply(singletons.lease("report", readyWhen="Declared"))
     singletons.kubectl("wait", "leaderlease/report", "--for=condition=Ready", "--timeout=120s")
     ticks = _two_ticks()
     schedule = f"{ticks[0].minute},{ticks[1].minute} {ticks[0].hour} * * *"
     env = variables(LEADERLEASE_ONCE_PER=schedule, LEADERLEASE_TIMEZONE=ZONE)
-    template = singletons.template("report", command=[MARKER, "/ledger", "job"], env=env)
-    (container,) = template["spec"]["containers"]
-    kept = {key: container[key] for key in ("name", "image", "command", "env", "resources", "securityContext")}
-    template["spec"] = {"restartPolicy": "Never", "containers": [kept]}
-    job = {"spec": {"backoffLimit": 0, "template": template}}
+    job = {"spec": {"backoffLimit": 0, "template": with_marker(_job_template(singletons, env))}}
     spec = {"schedule": schedule, "timeZone": ZONE, "successfulJobsHistoryLimit": 4, "jobTemplate": job}
     kube.apply(singletons.body("batch/v1", "CronJob", "report", spec=spec))
 
@@ -117,10 +133,10 @@ def test_cronjob_in_an_empty_image_runs_once_per_tick(singletons: Singletons) ->
         singletons.kubectl("wait", "jobs", "--all", "--for=condition=Complete", "--timeout=120s")
 
     wait_for_jobs(1)
-    singletons.kubectl("create", "job", "report-beside", "--from=cronjob/report")
+    kube.apply(singletons.body("batch/v1", "Job", "report-beside", **job))
     wait_for_jobs(3)
     wait_complete()
-    singletons.kubectl("create", "job", "report-late", "--from=cronjob/report")
+    kube.apply(singletons.body("batch/v1", "Job", "report-late", **job))
     wait_complete()
 
     logged = [list(run.said) for run in singletons.runs.of("report")]

@@ -236,7 +236,7 @@ KEPT = {
     "other label": (SERVICE + "    tier: web\n", WORKLOAD),
     "other group": (SERVICE.replace("v1", "example.com/v1"), WORKLOAD),
     "other namespace": (in_namespace(SERVICE, "a"), in_namespace(WORKLOAD, "b")),
-    "governing": (SERVICE, STATEFUL + "  serviceName: cache\n"),
+    "governing": (SERVICE + "  clusterIP: None\n", STATEFUL + "  serviceName: cache\n"),
     "accepted": (SERVICE, annotated(WORKLOAD, "leaderlease.dev/accept: 'claim/a, service/cache'")),
     "job": (SERVICE, WORKLOAD.replace("Deployment", "Job") + "      restartPolicy: Never\n"),
 }

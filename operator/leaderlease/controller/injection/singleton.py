@@ -9,7 +9,7 @@ from typing import Final, NoReturn
 
 from leaderlease.base.manifest.workloads import BadField, list_at, value_at
 from leaderlease.controller.injection.error_fields import container_path
-from leaderlease.controller.injection.singleton_probes import wrap_probes
+from leaderlease.controller.injection.singleton_probes import KINDS, wrap_probes
 from leaderlease.controller.injection.sizing import MIB, quantity
 from leaderlease.controller.kube.pods import (
     PROBE_PERIOD_S,
@@ -127,7 +127,7 @@ def trial_s(spec: Json) -> int:
             found = value_at(container, (kind, key))
             return found if isinstance(found, int) and found > 0 else default
 
-        delay_s = max(number(kind, "initialDelaySeconds", 0) for kind in ("startupProbe", "readinessProbe"))
+        delay_s = max(number(kind, "initialDelaySeconds", 0) for kind in KINDS)
         tries = number("startupProbe", "failureThreshold", 3) if container.get("startupProbe") else 0
         startup_s = tries * number("startupProbe", "periodSeconds", PROBE_PERIOD_S)
         period_s = number("readinessProbe", "periodSeconds", PROBE_PERIOD_S)

@@ -139,7 +139,10 @@ def check_change(kind: str, new: Json, old: Json | None, pods: Iterable[Json]) -
         step = f"{'spec.paused' if spec.get('paused') else 'the partition'} would bring back the old pods, so remove it"
     else:
         return
-    raise ConfigError(f"pods with {_told(before)} would work beside pods with {_told(after)}; {step}, then try again")
+    again = "" if old is None or kind == "DaemonSet" else ", and scale it up"
+    raise ConfigError(
+        f"pods with {_told(before)} would work beside pods with {_told(after)}; {step}, then try again{again}"
+    )
 
 
 def _is_orphan(kind: str, workload: Json, pod: Json) -> bool:

@@ -19,10 +19,16 @@ def selector_without_role(spec: Json) -> Selector | None:
     return Selector(labels) if labels and LABEL_ROLE not in labels else None
 
 
+def is_headless(spec: Json) -> bool:
+    """Return whether a Service can govern a StatefulSet: it gives each pod a name, and balances no requests."""
+    return spec.get("clusterIP") == "None"
+
+
 class _Known(msgspec.Struct, frozen=True):
     version: int
     selector: Selector | None
-    tags: tuple[Tag, ...] = ()
+    tags: tuple[Tag, ...]
+    is_headless: bool
 
 
 class Services:
@@ -36,9 +42,11 @@ class Services:
         return iter(self._known)
 
     def selecting(self, pod: Pod) -> list[str]:
-        """Return the sorted names of the Services that select a pod, whatever its role is."""
+        """Return the sorted names of the Services that select a pod whatever its role is, except its governing one."""
+        governing = pod.standby.governing_service if pod.standby is not None else ""
         found = ((name, self._known[pod.namespace, name]) for name in self._index.find(pod.namespace, label_tags(pod)))
-        return [name for name, one in found if one.selector is not None and one.selector.matches(pod.labels)]
+        others = ((name, one.selector) for name, one in found if not (one.is_headless and name == governing))
+        return [name for name, selector in others if selector is not None and selector.matches(pod.labels)]
 
     def put(self, body: Json) -> list[Selector]:
         """Store a Service, unless a newer version is known."""
@@ -50,9 +58,10 @@ class Services:
         gone = self.remove(namespace, name, version)
         tags = tuple(self._index.rarest(namespace, selector)) if selector is not None else ()
         self._index.add(namespace, name, tags)
-        self._known[namespace, name] = _Known(version, selector, tags)
+        self._known[namespace, name] = _Known(version, selector, tags, is_headless(spec))
         come = [selector] if selector is not None else []
-        return [] if come == gone else [*gone, *come]
+        is_same = before is not None and come == gone and before.is_headless == is_headless(spec)
+        return [] if is_same else [*gone, *come]
 
     def remove(self, namespace: str, name: str, version: int) -> list[Selector]:
         """Forget a Service, unless it is newer than its deletion."""

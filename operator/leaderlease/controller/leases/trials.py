@@ -5,6 +5,8 @@ A standby has not run the program, so it would be ready even in a broken release
 - A revision is ``Proven`` once one of its pods is ready. Until then, only the leader's own probe can make one ready.
 - The holder is asked to step down for the youngest pod of an untried revision. Only a younger one interrupts a trial.
 - The revision has ``Failed`` if its program exits, or is not ready in time. The lease then returns to a proven pod.
+- A rollback needs no trial. But if a Service keeps its pod unready, the rollout waits until that pod leads. So a
+  holder that is the last of its revision steps down for it.
 - A term that ends in any other way gives no verdict. The next trial waits, because the kubelet reports an exit late.
 - A transfer to a failed pod repeats the trial. An election does not, so the lease returns as soon as it can.
 - ``status.revisions`` keeps the verdicts, and the start of a trial on the operator's own clock. The lease returns only
@@ -24,6 +26,7 @@ from leaderlease.controller.kube.lease_status import RevisionStatus, TermStatus
 from leaderlease.controller.kube.pods import Pod, Standby, is_admitted
 from leaderlease.controller.kube.timestamps import milliseconds
 from leaderlease.controller.leases.observed import Observed
+from leaderlease.conventions.singleton import STANDBY_SELECTED
 from leaderlease.errors import LeaseLost
 
 REVISIONS_MAX: Final = 32
@@ -205,13 +208,26 @@ def next_move(seen: Observed, silent: Collection[str]) -> Move:
             pauses.append(CHECK_S)
         else:
             return Move(one.pod.name, f"is not of the untried revision {one.revision.name}")
-    if own is not None and own.revision.verdict == Verdict.FAILED and own.revision in (seen.status.revisions or ()):
+    proven, reason = _proven_successors(seen, trials)
+    proven = list(filter(is_able, proven))
+    if waiting := [pod for pod in proven if pod.name not in silent]:
+        return Move(max(waiting, key=lambda pod: pod.is_ready).name, reason)
+    return Move(pause_s=CHECK_S if proven else min(pauses, default=None))
+
+
+def _proven_successors(seen: Observed, trials: Trials) -> tuple[list[Pod], str]:
+    """Return the pods that need no trial and should lead in the holder's place, with the reason."""
+    own = trials.leader
+    if own is None:
+        return [], ""
+    if own.revision.verdict == Verdict.FAILED and own.revision in (seen.status.revisions or ()):
         unproven = {one.pod.name for one in trials.members if one.revision.verdict != Verdict.PROVEN}
-        proven = [pod for pod in seen.pods if pod.is_singleton and pod.name not in unproven and is_able(pod)]
-        if waiting := [pod for pod in proven if pod.name not in silent]:
-            return Move(max(waiting, key=lambda pod: pod.is_ready).name, "has failed its trial")
-        pauses += [CHECK_S] if proven else []
-    return Move(pause_s=min(pauses, default=None))
+        return [pod for pod in seen.pods if pod.is_singleton and pod.name not in unproven], "has failed its trial"
+    others = [one for one in trials.members if one is not own]
+    if own.revision.verdict != Verdict.PROVEN or any(one.revision == own.revision for one in others):
+        return [], ""
+    younger = (one for one in others if one.standby.created > own.standby.created)
+    return [one.pod for one in younger if one.standby.code == STANDBY_SELECTED], "is being replaced by a rollback"
 
 
 def _leads(seen: Observed, pod: Pod) -> bool:

@@ -206,7 +206,7 @@ def test_only_a_job_runs_once(policy: str, own: dict[str, str], wanted: dict[str
     [
         ({}, 60),
         ({"readinessProbe": {"initialDelaySeconds": 20}}, 80),
-        ({"livenessProbe": {"initialDelaySeconds": 20}}, 60),
+        ({"livenessProbe": {"initialDelaySeconds": 20}}, 80),
         ({"startupProbe": {"tcpSocket": {"port": 80}}}, 90),
         ({"startupProbe": {"failureThreshold": 30, "periodSeconds": 2, "initialDelaySeconds": 5}}, 125),
         ({"startupProbe": {"initialDelaySeconds": 5}, "readinessProbe": {"initialDelaySeconds": 7}}, 97),

@@ -78,6 +78,14 @@ def test_lease_is_queued_when_the_service_no_longer_selects_the_pod(seen: Seen, 
     assert (selecting(seen), seen.take()) == ([], [(BILLING, True)])
 
 
+@pytest.mark.parametrize(("address", "expected"), [("None", ["other"]), ("10.0.0.1", ["other", "web"])])
+def test_governing_service_is_ignored_only_if_it_is_headless(seen: Seen, address: str, expected: list[str]) -> None:
+    for name in ("web", "other"):
+        seen.put(SERVICE, name, spec={"selector": LABELS, "clusterIP": address})
+    pod = pod_of(body(owner={"kind": "StatefulSet", "name": "billing"}, subdomain="web"))
+    assert seen.cache.services_selecting(pod) == expected
+
+
 def test_older_version_or_list_changes_nothing(seen: Seen) -> None:
     seen.put(SERVICE, "web", spec={"selector": LABELS})
     seen.cache.put(SERVICE, {"metadata": {"namespace": "shop", "name": "web", "resourceVersion": "1"}})
@@ -108,7 +116,7 @@ def test_work_does_not_grow_with_the_services_that_share_a_label(seen: Seen, mon
         (body(owner={"kind": "ReplicaSet", "name": "billing-5d"}, subdomain="web"), Standby("billing-5d")),
         (
             body(None, {"kind": "StatefulSet", "name": "b"}, {"controller-revision-hash": "b-5d"}, subdomain="web"),
-            Standby("b-5d", accepted_services=frozenset({"web"})),
+            Standby("b-5d", governing_service="web"),
         ),
         (
             body({"leaderlease.dev/accept": "claim/data, service/web"}),

@@ -50,6 +50,21 @@ def test_one_replica_behind_a_service_rolls_out_without_a_warning() -> None:
     assert (world.ask(), world.condition().status, world.reasons("Warning")) == (None, "True", [])
 
 
+@pytest.mark.parametrize(("replicas", "successor"), [(1, "old-1"), (2, None)])
+def test_rollback_behind_a_service_hands_over_if_one_replica_is_left(replicas: int, successor: str | None) -> None:
+    """With more replicas no rollout finishes, and a recreated pod of the old revision must not take the lease back."""
+    world = behind_a_service("old-0")
+    world.start(*(f"new-{number}" for number in range(replicas)))
+    world.elect("new-0")
+    world.change("new-0", is_ready=True)
+    assert world.ask() is None
+    del world.pods["old-0"]
+    world.start("old-1")
+    assert world.ask() == successor
+    world.elect("old-1")
+    assert world.ask() is None
+
+
 def test_lease_returns_to_a_pod_that_a_service_keeps_unready() -> None:
     world = behind_a_service("old-0")
     world.start("new-0")
