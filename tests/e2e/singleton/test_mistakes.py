@@ -158,7 +158,7 @@ def test_scaling_and_an_autoscaler_work_but_undoing_the_conversion_is_refused(si
 
 def helm(singletons: Singletons, folder: Path, *arguments: str, is_checked: bool = True) -> str:
     """Run Helm with plugins of its own, which find this checkout's ``leaderlease``."""
-    variables = (f"HELM_PLUGINS={folder}/plugins", f"PATH={plugin.environment()['PATH']}")
+    variables = (f"HELM_DATA_HOME={folder}/helm", f"PATH={plugin.environment()['PATH']}")
     return kube.run("env", *variables, "helm", "-n", singletons.space, *arguments, is_checked=is_checked)
 
 

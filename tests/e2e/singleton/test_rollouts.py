@@ -117,13 +117,14 @@ def test_program_that_needs_longer_than_a_trial_rolls_out_with_a_startup_probe(s
 
 @pytest.mark.slow
 def test_program_without_probes_that_exits_after_a_moment_fails_its_trial(singletons: Singletons) -> None:
-    first = singletons.start("redis", readinessProbe=None, livenessProbe=None)
-    good = singletons.ready_pods("redis")
-    fields = {"readinessProbe": None, "livenessProbe": None, "command": ["sleep", "6"], "args": []}
-    kube.apply(singletons.workload("redis", singletons.template("redis", **fields)))
-    singletons.wait_cause("redis", "RevisionFailed")
+    first = singletons.start("ledger", readinessProbe=None, **QUICK)
+    good = singletons.ready_pods("ledger")
+    for_six_seconds = ["/ledger", "time", "3", "/ledger", "job"]
+    template = singletons.template("ledger", command=for_six_seconds, readinessProbe=None, **QUICK)
+    kube.apply(singletons.workload("ledger", template))
+    singletons.wait_cause("ledger", "RevisionFailed")
     assert singletons.successors([first])[0].uid in good
-    assert singletons.ready_pods("redis") == good
+    assert singletons.ready_pods("ledger") == good
 
 
 @pytest.mark.slow

@@ -104,7 +104,7 @@ def _obstacle(seen: Observed, member: Member) -> _Obstacle | None:
 
 
 def standby_condition(seen: Observed, trials: Trials) -> Condition | None:
-    """Return the condition ``SingletonNotReady``, or None if nothing keeps a running pod from being a good standby."""
+    """Return the condition ``SingletonNotReady``, or None if nothing keeps a started pod from being a good standby."""
     if not seen.is_quorum_available:
         return seen.status.kept(ConditionType.SINGLETON_NOT_READY)
     leaders = trials.leader.revision if trials.leader is not None else None
@@ -114,7 +114,8 @@ def standby_condition(seen: Observed, trials: Trials) -> Condition | None:
             # A single replica is fine, also while a rollout or an eviction replaces it.
             is_second = member.revision == leaders or member.standby.code == STANDBY_READY
             return is_second and leaders is not None and member is not trials.leader
-        return member.revision.verdict != Verdict.UNTRIED or bool(member.pod.running_since)
+        has_started = member.pod.running_since or member.pod.last_exit
+        return member.revision.verdict != Verdict.UNTRIED or bool(has_started)
 
     obstacles = ((one, _obstacle(seen, one)) for one in trials.members)
     found = [obstacle for one, obstacle in obstacles if obstacle and is_worth_reporting(one, obstacle.reason)]

@@ -81,6 +81,15 @@ def test_pod_that_cannot_start_leaves_the_lease_ready() -> None:
     assert (world.ask(), world.condition().status) == (None, "True")
 
 
+def test_wrapper_that_exits_before_its_trial_is_reported() -> None:
+    """It does so if the image lacks the program."""
+    world = Rollout.settled("old-0")
+    world.start("new-0", running_since="")
+    world.exit("new-0", 127)
+    assert (world.ask(), world.verdict("new"), world.condition().reason) == (None, "Untried", "RevisionOnTrial")
+    names(world.condition().message, "logs new-0")
+
+
 def test_only_a_younger_revision_interrupts_a_trial() -> None:
     world = Rollout.settled("old-0")
     world.start("second-0", "third-0")
