@@ -15,7 +15,7 @@ from leaderlease.base.parsing.names import split_part
 from leaderlease.base.parsing.times import format_duration, format_rounded
 from leaderlease.conventions.sets import JOB_DURATION_S
 from leaderlease.diagnosis import causes, commands, endpoints, singletons
-from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, workload_causes
+from leaderlease.diagnosis.candidates import LABEL, LABEL_SINGLETON, RESTART, candidate_causes, workload_causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
@@ -599,7 +599,8 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
         # An Elector refuses a permanent lock, and any client a recreated quorum, without telling the nodes.
         message += "; a running program that does not compete says why in its log"
     if facts.is_kubectl or facts.is_managed:
-        advice = f"Check that there are pods with the label {LABEL}={facts.short_name}, and no Event FailedCreate"
+        labels = f"{LABEL}={facts.short_name} or {LABEL_SINGLETON}={facts.short_name}"
+        advice = f"Check that there are pods with the label {labels}, and no Event FailedCreate"
         return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))
     advice = "Start a candidate, or read the log of one that should be running"
     if is_restricted:

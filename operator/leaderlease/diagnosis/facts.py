@@ -193,7 +193,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
         running_ms: How long both its endpoint and its program have been running. None if one of them is not.
         sets: The option of its sidecar that names each set: ``locks`` or ``shards``.
         is_singleton: Whether its program runs under a copy of the wrapper, or asks for one.
-        is_withheld: Whether the operator keeps it from being ready as a singleton's standby.
+        withheld_for: The reason for which the operator keeps it from being ready as a singleton's standby, if any.
         last_exit: The last exit in a singleton, if it is recent or the container is still not running.
     """
 
@@ -217,7 +217,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     running_ms: int | None = 0
     sets: dict[str, str] = {}
     is_singleton: bool = False
-    is_withheld: bool = False
+    withheld_for: str = ""
     last_exit: Exit | None = None
 
 

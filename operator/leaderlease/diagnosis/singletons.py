@@ -24,10 +24,17 @@ def singleton_cause(facts: Facts, pod: PodFacts) -> Cause:
     has_leader = facts.lease is not None and facts.lease.leader is not None
     if spec is not None and spec.mode != "Active":
         return Cause(spec.mode, "waits until the mode is Active")
-    if facts.applicants is None and has_leader and (pod.is_ready or pod.is_withheld):
-        return Cause(causes.WAITING, STANDBY)
+    if facts.applicants is None and has_leader and (pod.is_ready or pod.withheld_for):
+        return standby(pod)
     state = "only the nodes know whether it waits" if facts.applicants is None else "no node lists it as waiting"
     return Cause(causes.UNKNOWN, f"has a wrapper that runs, and {state}", "Read its log", _log(facts, pod))
+
+
+def standby(pod: PodFacts, *, is_last: bool = False) -> Cause:
+    """Return the state of a pod that waits for the lease."""
+    why = f"; the operator keeps it unready ({pod.withheld_for})" if pod.withheld_for else ""
+    ranks = f"{why or '; it is not ready'}, so others come first" if is_last else why
+    return Cause(causes.WAITING, f"{STANDBY}{ranks}")
 
 
 def not_running(facts: Facts, pod: PodFacts) -> Cause:

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from e2e.harness import kube
+from e2e.harness import kube, stock
 from e2e.harness.singletons import CONTAINERS, POLL_S, REPLICAS, Singletons, at_a_node, variables, with_marker
 from e2e.harness.work import Json
 from leaderlease.controller.leases.handover import HUNG_S, START_TOGETHER_MAX_S
@@ -96,9 +96,10 @@ def test_program_under_a_shell_saves_its_data_at_a_handover(singletons: Singleto
 
 
 def test_file_of_an_earlier_term_is_gone_with_the_option_once(singletons: Singletons) -> None:
-    script = '[ -e /tmp/pid ] && exit 73; : > /tmp/pid; exec redis-server --port "$PORT" --save ""'
+    script = '[ -e /data/pid ] && exit 73; : > /data/pid; exec redis-server --port "$PORT" --save ""'
     env = variables(PORT="6380", LEADERLEASE_ONCE="true")
-    first = singletons.start("redis", command=["sh", "-c", script], args=[], env=env)
+    writable = {**stock.RESTRICTED, "runAsUser": stock.USER, "readOnlyRootFilesystem": False}
+    first = singletons.start("redis", command=["sh", "-c", script], args=[], env=env, securityContext=writable)
     singletons.transfer(first)
     (second,) = singletons.successors([first])
     kube.until("the container has restarted", lambda: singletons.restarts("redis"), poll_s=POLL_S)

@@ -83,7 +83,8 @@ def _obstacle(seen: Observed, member: Member) -> _Obstacle | None:
     if revision.verdict == Verdict.ON_TRIAL:
         return _Obstacle(
             Reason.REVISION_ON_TRIAL,
-            f"revision {revision.name} is on trial: {revision.pod} leads, and must be ready within {limit}",
+            f"revision {revision.name} is on trial: {revision.pod} leads, and nobody serves until it is ready, or "
+            f"{limit} have passed",
             f"Wait, or read `{kubectl} logs {revision.pod}`",
         )
     if revision.verdict != Verdict.PROVEN:

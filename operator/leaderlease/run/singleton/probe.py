@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from typing import Final
 
 UNDECIDED: Final = "the program is still starting"
+NOT_CONNECTED: Final = "LeaderLease's wrapper has not reached a node of the quorum yet; if this lasts, see the log"
 UNPROBED_S: Final = 10
 """How long a program without a probe must run in its trial. Otherwise one that exits at its start could pass."""
 NO_VERDICT: Final = "no pod of this revision has been ready as the leader yet; see the LeaderLease"
@@ -56,7 +57,7 @@ def main(script: str, kind: str, *check: str) -> str:
         return ""
     if role == STANDBY:
         return _verdict()
-    return UNDECIDED if role == LEADER else "the wrapper has not reached a node yet; see the log"
+    return UNDECIDED if role == LEADER else NOT_CONNECTED
 
 
 def _verdict() -> str:
