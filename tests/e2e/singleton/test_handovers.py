@@ -35,13 +35,16 @@ def test_transfer_moves_each_program_to_its_standby(singletons: Singletons) -> N
 
 
 @pytest.mark.slow
-def test_rollout_moves_each_program_and_runs_prestop_only_in_a_leader(singletons: Singletons) -> None:
+def test_rollout_moves_each_program_and_prestop_runs_only_in_a_deleted_leader(singletons: Singletons) -> None:
     before = singletons.start_all()
     singletons.kubectl("rollout", "restart", "deployment")
     singletons.kubectl("rollout", "status", "deployment", "--timeout=170s")
-    assert_moved(before, singletons.settled(*ALL))
+    after = singletons.settled(*ALL)
+    assert_moved(before, after)
     assert_stopped_in_order(before)
-    assert "drains" in before[0].said
+    singletons.kubectl("delete", "pod", after[0].pod)
+    assert_stopped_in_order(after[:1])
+    assert ["drains" in run.said for run in (before[0], after[0])] == [False, True]
     assert singletons.events("FailedPreStopHook") == []
     assert singletons.restarts(*ALL) == 0
 
