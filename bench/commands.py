@@ -23,8 +23,9 @@ LIST_TURNS = 3
 BATCH = 100
 PLUGIN_GET = """
 import sys
-from leaderlease.cli import connection, leases
-leases._show_list(connection.Connection((sys.argv[1],) * 3, None, 60, has_all_nodes=True), "", "json")
+from leaderlease.cli import connection, root
+get = sys.modules[root.get_command(None, "get").callback.__module__]
+get._show_list(connection.Connection((sys.argv[1],) * 3, None, 60, has_all_nodes=True), "", "json")
 """
 """The plugin's ``get`` without kubectl. It asks each of three nodes for its candidates."""
 

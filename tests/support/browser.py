@@ -4,8 +4,9 @@ Playwright runs an event loop in the calling thread. So a module that uses it ha
 """
 
 import contextlib
-import shlex
+import os
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -92,11 +93,18 @@ def row_of(page: Page, name: str) -> Locator:
     return page.locator(f'.list-row[data-name="{name}"]')
 
 
-def run_shown_command(part: Locator) -> None:
-    """Copy the command that a part of the page shows, and run it. It must succeed."""
+@contextlib.contextmanager
+def shown_command(part: Locator) -> Iterator[subprocess.Popen[bytes]]:
+    """Copy the command that a part of the page shows, and let a shell run it until the block ends."""
     page = part.page
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     part.get_by_role("button", name="Copy").click()
     expect(part.get_by_role("button", name="Copied")).to_be_visible()
-    words = shlex.split(page.evaluate("navigator.clipboard.readText()"))
-    subprocess.run([sys.executable, "-m", *words], check=True, timeout=PATIENCE_S)
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    line = page.evaluate("navigator.clipboard.readText()")
+    with subprocess.Popen(["sh", "-c", line], env=os.environ | {"PATH": path}, start_new_session=True) as shell:
+        try:
+            yield shell
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(shell.pid, signal.SIGTERM)

@@ -29,4 +29,5 @@ def _row(name: str, job: Job, now_ms: int) -> tuple[str, ...]:
     success = "never" if job.succeeded_at_ms is None else f"{age(job.succeeded_at_ms)} ago"
     if job.succeeded_at_ms is not None and job.succeeded_at_ms > now_ms + AHEAD_MS:
         success = shown_period(job.succeeded_at_ms // 1_000)
-    return (name, job.result, period, success, job.ran_at)
+    result = job.result if job.failed_at_ms is None else f"{job.result} {age(job.failed_at_ms)} ago"
+    return (name, result, period, success, job.ran_at)

@@ -19,8 +19,9 @@ from leaderlease.cli.connection import Connection
 from leaderlease.cli.findings import settings_warnings
 from leaderlease.cli.member_discovery import KnownEndpoints
 from leaderlease.cli.survey import ask_each, ask_standings, ask_state
-from leaderlease.client.queries import list_first, read_details, read_record
+from leaderlease.client.queries import list_first, read_details, read_last_held, read_record, read_with_session
 from leaderlease.client.sdk import Client
+from leaderlease.diagnosis import holders
 from leaderlease.diagnosis.explanation import JobListing, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts
 from leaderlease.diagnosis.jobs import read_jobs
@@ -30,7 +31,7 @@ from leaderlease.diagnosis.terms import last_renewal, terms_in
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.wire.session import CANDIDATES_SHOWN, Details, LeaseInfo, NodeStatus
 from leaderlease.wire.session.job_records import JobRecord
-from leaderlease.wire.session.queries import ASKED
+from leaderlease.wire.session.queries import ASKED, LastHeld
 
 STRAGGLERS_S: Final = 1.5
 STRAGGLERS_FACTOR: Final = 3
@@ -58,6 +59,7 @@ class _Answer(msgspec.Struct, frozen=True):
     record: JobRecord | None = None
     listing: JobListing | None = None
     read_at_ms: int = 0
+    last_held: LastHeld | None = None
 
 
 async def ask_nodes(connection: Connection, name: str) -> Facts:
@@ -75,7 +77,8 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
     confirmed = [one for one in answers if one.details is not None]
     statuses = {one.status.member: one.status for one in confirmed if one.status is not None}
     if len({status.cluster for status in statuses.values()}) != 1:
-        return Facts(name=name, nodes=tuple(await asyncio.gather(*(_with_state(connection, one) for one in answers))))
+        nodes = await asyncio.gather(*(_with_state(connection, one) for one in answers))
+        return Facts(name=name, nodes=tuple(nodes), last_held=holders.latest(one.last_held for one in answers))
     details = [one.details for one in confirmed if one.details is not None]
     latest = max(confirmed, key=_recency)
     lease = _lease_facts(latest.info, details, read_at_ms=latest.read_at_ms)
@@ -182,8 +185,8 @@ async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer
         async with _connected(connection, endpoint) as client:
             status = await client.status()
             if not status.is_quorum_available:
-                return _Answer(endpoint, status, failure=NO_MAJORITY)
-            info, read_at_ms = await client.get(name), _now_ms()
+                return _Answer(endpoint, status, failure=NO_MAJORITY, last_held=await read_last_held(client, name))
+            info, read_at_ms = await read_with_session(client, name), _now_ms()
             details, record = await asyncio.gather(read_details(client, name), _read_record(client, name))
             if record is not None and record.lacks_result and (info is None or info.holder is None):
                 # The job may have started between the two reads. It would then be reported as unfinished.
@@ -214,12 +217,16 @@ async def _read_record(client: Client, name: str) -> JobRecord | None:
         return None
 
 
-def _recency(answer: _Answer) -> tuple[int, bool, bool, bool]:
-    """Order the reads of one lease by time: a term is first granted, then held, then silent, then vacant."""
+def _recency(answer: _Answer) -> tuple[int, bool, bool, bool, int]:
+    """Order the reads of one lease by time: a term is first granted, then held, then silent, then vacant.
+
+    Among equals, one that has found a session of the holder counts. The others may not reach that node.
+    """
     info = answer.info
     if info is None:
-        return (0, False, False, False)
-    return (info.term, info.state != IN_TRANSITION, info.holder is None, info.silent_ms is not None)
+        return (0, False, False, False, 0)
+    session = 2 if info.is_connected else info.is_connected is not None
+    return (info.term, info.state != IN_TRANSITION, info.holder is None, info.silent_ms is not None, session)
 
 
 def _progress(record: JobRecord) -> tuple[tuple[int, int], bool, int]:
@@ -258,6 +265,8 @@ def _lease_facts(info: LeaseInfo | None, details: list[Details], *, read_at_ms: 
         renewed_at_ms=renewed_at_ms,
         remaining_ms=info.remaining_ms,
         is_unrenewed=all(one.is_unrenewed for one in details),
+        is_connected=info.is_connected,
+        disconnected_ms=info.disconnected_ms,
     )
 
 
@@ -280,7 +289,10 @@ async def _other_names(connection: Connection, endpoint: str, name: str, *, may_
     names: set[str] = set()
     with contextlib.suppress(LeaderLeaseError, TimeoutError):
         async with asyncio.timeout(NAMES_TIMEOUT_S), _connected(connection, endpoint) as client:
-            for prefix in (name.partition("/")[0] + "/", ""):
+            namespace = name.partition("/")[0] + "/"
+            listing = await read_jobs(client, namespace, with_added=True)
+            names.update(listing.jobs, listing.added)
+            for prefix in (namespace, ""):
                 if may_be_automatic:
                     names.update(info.name for info in await client.list(prefix, recent=True))
                 names.update(await _declared_names(client, prefix, name))
@@ -294,5 +306,5 @@ async def _declared_names(client: Client, prefix: str, name: str) -> list[str]:
         return list(await client.declared(prefix))
     except LeaseRefused:
         # A pod may list only the leases of its namespace that have been held, and read their declarations one by one.
-        similar = similar_leases(name, (info.name for info in await client.list(prefix, recent=True)))
+        similar = similar_leases(name, [info.name for info in await client.list(prefix, recent=True)])
         return [other for other in similar if (await client.declaration(other)).spec is not None]

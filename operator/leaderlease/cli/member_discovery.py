@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence, Set
 from typing import Final
 
 from leaderlease.cli.connection import Connection
-from leaderlease.cli.survey import ask_each, ask_status
+from leaderlease.cli.survey import announced_to, ask_each, ask_status
 from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.client.transport.routes import Routes
 from leaderlease.errors import LeaderLeaseError
@@ -82,17 +82,14 @@ class KnownEndpoints:
 
 
 async def _announced(connection: Connection, endpoints: tuple[str, ...]) -> Sequence[MemberEndpoint]:
-    from leaderlease.client.requester import Requester
-
-    members: list[Sequence[MemberEndpoint]] = [()]
     with contextlib.suppress(LeaderLeaseError, TimeoutError):
         async with (
             asyncio.timeout(ANSWER_S),
             dataclasses.replace(connection, endpoints=endpoints).connected() as client,
         ):
-            await client.status()  # The node announces the members before it answers.
-            Requester.of(client).follow_members(members.append)
-    return members[-1]
+            await client.status()
+            return announced_to(client)
+    return ()
 
 
 async def _ask_statuses(connection: Connection) -> dict[str, NodeStatus]:

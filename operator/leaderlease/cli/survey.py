@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
@@ -13,7 +13,11 @@ from leaderlease.cli.connection import Connection
 from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError
 from leaderlease.wire.session.handshake import TOO_OLD
+from leaderlease.wire.session.members import MemberEndpoint
 from leaderlease.wire.standing import Standing
+
+if TYPE_CHECKING:
+    from leaderlease.client.sdk import Client
 
 LATE_S: Final = 0.8
 """How much longer a node may take to report its state if the others have a majority, unless ``--timeout`` is set."""
@@ -87,12 +91,20 @@ async def ask_state(connection: Connection, endpoint: str, timeout_s: float | No
         return NodeFacts(endpoint, is_too_old=isinstance(error, ConnectionFailed) and error.cause == TOO_OLD)
 
 
+def announced_to(client: Client) -> tuple[MemberEndpoint, ...]:
+    """Return the members that a client knows. A node announces them before its first answer."""
+    from leaderlease.client.requester import Requester
+
+    return Requester.of(client).session.routes.members
+
+
 async def ask_status(connection: Connection, endpoint: str) -> NodeFacts:
     """Return only the node's status, or why it has given none."""
     try:
         async with connection.connected([endpoint]) as client:
             began_s = time.perf_counter()
             status = await client.status()
-            return NodeFacts(endpoint, status, round_trip_ms=round((time.perf_counter() - began_s) * 1000, 3))
+            round_trip_ms = round((time.perf_counter() - began_s) * 1000, 3)
+            return NodeFacts(endpoint, status, round_trip_ms=round_trip_ms, announced=announced_to(client))
     except LeaderLeaseError as error:
         return NodeFacts(endpoint, failure=reason_at(endpoint, error))

@@ -3,11 +3,17 @@
 import json
 import shlex
 from itertools import chain
+from typing import Final
+
+from msgspec.structs import replace
 
 from leaderlease.base.parsing.times import format_duration
 from leaderlease.diagnosis.facts import Facts, PodFacts
 from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, Spec
 from leaderlease.wire.spec_changes import DEFAULTS
+
+SHOWN_S: Final = 10
+"""How long the candidate of a trial leads."""
 
 
 def own(facts: Facts, *words: str) -> str:
@@ -18,8 +24,14 @@ def own(facts: Facts, *words: str) -> str:
 
 
 def run(facts: Facts) -> str:
-    """Return a command that holds the lease for a moment."""
-    return f"{own(facts, 'run', '--lease', facts.name)} -- true"
+    """Return a command that holds the lease long enough to be seen."""
+    return f"{own(facts, 'run', '--lease', facts.name)} -- sleep {SHOWN_S}"
+
+
+def revoke(facts: Facts, term: int) -> str:
+    """Return the command that ends a permanent lock. The plugin lacks it."""
+    reader = replace(facts, is_kubectl=False, flags=(), quorum="") if facts.is_kubectl else facts
+    return own(reader, "release", facts.name, "--revoke", "--term", str(term))
 
 
 def kubectl(facts: Facts, *words: str) -> str:

@@ -19,6 +19,7 @@ from leaderlease.diagnosis.candidates import LABEL, LABEL_SINGLETON, RESTART, ca
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
+from leaderlease.diagnosis.holders import last_known, without_session
 from leaderlease.diagnosis.jobs import added_job_of, idle_cause, job_of, running, set_summary, troubled, with_record
 from leaderlease.diagnosis.locked_out import with_refused_clients
 from leaderlease.diagnosis.network import network_notes
@@ -63,6 +64,8 @@ def explain(facts: Facts) -> Explanation:
     spec = facts.spec
     if lease is None:
         cause = _unread_cause(facts)
+        if facts.last_held is not None:
+            cause = replace(cause, message=f"{last_known(facts.last_held)}; {cause.message}")
     elif facts.part:
         cause = _part_cause(facts, lease, candidates)
     elif spec is not None and spec.is_set:
@@ -109,6 +112,9 @@ def explain(facts: Facts) -> Explanation:
         job=job,
         jobs=facts.jobs,
         added_jobs=facts.added_jobs if added is None else {facts.name: added},
+        last_held=facts.last_held,
+        is_connected=lease.is_connected if lease is not None and holder is not None else None,
+        disconnected_ms=lease.disconnected_ms if lease is not None and holder is not None else None,
     )
 
 
@@ -398,6 +404,8 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
     if asked_ms and not served:
         message += f", and was asked to step down {format_rounded(max(0, facts.now_ms - min(asked_ms)))} ago"
     obstacle = seal_warning(facts) or _holders_obstacle(facts, holder, pod) or singletons.leaders_trouble(facts, pod)
+    if lease.is_connected is False:
+        return _disconnected(facts, lease, holder, is_gone=bool(is_gone))
     if obstacle is None and pod is not None and not pod.is_ready:
         describe = commands.kubectl(facts, "describe", "pod", pod.name)
         return Cause(causes.HELD, f"{message}, but its pod is not ready", "Check that its application works", describe)
@@ -405,6 +413,7 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         # The command is not printed: run without a check, it could give the lock a second holder.
         advice = "If the holder has stopped for good, revoke the lock: see `leaderlease help permanent-locks`"
         gone = ", but its pod is gone or being deleted" if is_gone else ""
+        gone += ", and a node has its session" if lease.is_connected and not is_gone else ""
         return Cause(
             causes.HELD, f"{message}{gone}. This permanent lock does not expire, even if its holder dies", advice
         )
@@ -414,6 +423,26 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
     if lease.spec is not None and lease.spec.mode != "Active":
         return Cause(causes.HELD, f"{message}, but the mode is {lease.spec.mode}, so nobody can follow")
     return Cause(causes.HELD, message)
+
+
+def _disconnected(facts: Facts, lease: LeaseFacts, holder: Leader, *, is_gone: bool) -> Cause:
+    """Return the state of a permanent lock whose holder has no session.
+
+    The revocation is not the next command: run without a check, it could give the lock a second holder.
+    """
+    gone = ", and its pod is gone or being deleted" if is_gone else ""
+    message = (
+        f"{holder.name} holds term {lease.term} of a permanent lock, but "
+        f"{without_session(holder.name, lease.disconnected_ms)}{gone}. "
+        "It may have stopped, or be cut off and still work"
+    )
+    revoke = f"`{commands.revoke(facts, lease.term)}`"
+    advice = (
+        f"First check on its host that {holder.name} and everything that it started have stopped, or stop them. "
+        f"Only then run {revoke}{' in the container of a node' if facts.is_kubectl else ''}. If it still works, two "
+        "processes then work at once. See `leaderlease help permanent-locks`"
+    )
+    return Cause(causes.HELD, message, advice)
 
 
 def _holders_obstacle(facts: Facts, holder: Leader, pod: PodFacts | None) -> Cause | None:

@@ -2,6 +2,8 @@
 
 import msgspec
 
+from leaderlease.wire.session.queries import LastHeld
+
 
 class Leader(msgspec.Struct, frozen=True):
     """The holder of a lease. It has no nonce, so anybody may see it."""
@@ -59,6 +61,8 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     ran_at: str
     is_ahead: bool = False
     """Whether that period lies in the future, so that the calls of all periods before it are skipped."""
+    failed_at_ms: int | None = None
+    """When the run of that period has failed. None for another result, or if the nodes have not recorded the time."""
 
 
 class AddedJob(msgspec.Struct, frozen=True, kw_only=True):
@@ -100,6 +104,9 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
         job: None unless a scheduled job with this name is known to have started.
         jobs: The jobs of a set of keys, by name. None for other leases, or if they could not be listed.
         added_jobs: The job with this name, or the jobs of this set, that have never started.
+        last_held: While there is no majority, the last holder that a node knows.
+        is_connected, disconnected_ms: For a permanent lock, whether a node has a session of its holder, and for how
+            long none has had one. Each is None if it is unknown.
     """
 
     name: str
@@ -115,3 +122,6 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     job: Job | None = None
     jobs: dict[str, Job] | None = None
     added_jobs: dict[str, AddedJob] = {}
+    last_held: LastHeld | None = None
+    is_connected: bool | None = None
+    disconnected_ms: int | None = None

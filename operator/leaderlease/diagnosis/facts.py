@@ -8,7 +8,8 @@ from leaderlease.diagnosis.explanation import AddedJob, Job, Leader, Term
 from leaderlease.diagnosis.sets import Parts
 from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec, Transition
 from leaderlease.wire.session.job_records import JobRecord
-from leaderlease.wire.session.queries import RefusedClient
+from leaderlease.wire.session.members import MemberEndpoint
+from leaderlease.wire.session.queries import LastHeld, RefusedClient
 from leaderlease.wire.standing import Standing
 
 
@@ -20,6 +21,7 @@ class NodeFacts(msgspec.Struct, frozen=True):
         standing: None unless the node answers. That for a client with a token may have only a reason and a cause.
         failure: Why the node has given no status, or could not read the lease.
         is_too_old: Whether the node runs a release with which this one does not work.
+        announced: The addresses at which the members serve clients, as far as this node knows them.
     """
 
     endpoint: str
@@ -28,6 +30,7 @@ class NodeFacts(msgspec.Struct, frozen=True):
     failure: str = ""
     is_too_old: bool = False
     round_trip_ms: float | None = None
+    announced: tuple[MemberEndpoint, ...] = ()
 
     @property
     def reason(self) -> str:
@@ -51,6 +54,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
         is_copy: Whether these facts come from the status of the LeaderLease, which may be out of date.
         is_idle: Whether this set is known to have granted nothing recently. Locks can be too short to be seen.
         is_unrenewed: Whether no node knows of a renewal within the duration, although the holder's time still runs.
+        is_connected, disconnected_ms: As in ``LeaseInfo``.
     """
 
     spec: Spec | None
@@ -66,6 +70,8 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     is_copy: bool = False
     is_idle: bool = False
     is_unrenewed: bool = False
+    is_connected: bool | None = None
+    disconnected_ms: int | None = None
 
     @property
     def leader(self) -> Leader | None:
@@ -247,6 +253,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         name: The lease, as ``namespace/name`` or ``namespace/name/part``.
         lease: None if the lease could not be read. A part has the declaration of its set.
+        last_held: For a lease that could not be read, the last holder that a node without a majority knows.
         parts: The holders in a set, or in the set of a shard. None if they are unknown.
         whole: For a part without a declaration, the lease that has the name of its set. None if it is unknown.
         has_held_parts: Whether keys are held below a name without a declaration, as after a withdrawal.
@@ -263,7 +270,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         refused_clients: The connections that have recently failed, each with the name of its node.
         pods: The pods of the namespace that have neither ended nor been deleted. None if they are unknown.
         workloads: The workloads of the namespace. They are read only if no pod explains why nobody leads.
-        names: The names of other leases.
+        names: The names of other leases, and of jobs.
         terms: The recent terms. Each source may know other parts of the same term.
         step_downs: The requests to step down that the holder, or an owner of shards, has not followed yet.
         reported: The cause that the operator has written to the LeaderLease.
@@ -281,6 +288,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     lease: LeaseFacts | None = None
+    last_held: LastHeld | None = None
     parts: Parts | None = None
     whole: LeaseFacts | None = None
     has_held_parts: bool = False

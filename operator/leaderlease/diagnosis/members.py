@@ -1,10 +1,12 @@
 """Turns the answers of the nodes into one list of members, which ``status`` and the web page both show.
 
 - Only the latest epoch says who is a member. A node that has missed a removal still lists the removed member.
+- A member has one row. If nothing tells which silent endpoint is which member, the row names all that it may be.
 - The words for a state are for people. Programs read those of ``wire/standing.py``, where a healthy node is ``voting``.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from itertools import product
 from typing import Final
 
 import msgspec
@@ -28,6 +30,7 @@ class MemberRow(msgspec.Struct, frozen=True):
     Attributes:
         reason: What is wrong with the node, and what to do.
         seen_by, missed_by: For a member that has not answered, the nodes that reach it, and those that do not.
+        among: For a row without a name, the members that have not answered and have no other row.
     """
 
     answer: NodeFacts
@@ -36,6 +39,12 @@ class MemberRow(msgspec.Struct, frozen=True):
     reason: str = ""
     seen_by: tuple[str, ...] = ()
     missed_by: tuple[str, ...] = ()
+    among: tuple[MemberRow, ...] = ()
+
+    @property
+    def label(self) -> str:
+        """The node's name, or else the names that it may have."""
+        return self.name or " or ".join(one.name for one in self.among)
 
     @property
     def state(self) -> str:
@@ -43,7 +52,7 @@ class MemberRow(msgspec.Struct, frozen=True):
         status, standing = self.answer.status, self.answer.standing
         if status is not None:
             return "disk stalled" if status.is_disk_stalled else "reachable"
-        if self.seen_by:
+        if self.seen_by or (standing is None and self.among and all(one.seen_by for one in self.among)):
             return SEEN_BY_PEERS
         if standing is None:
             return UNREACHABLE
@@ -61,23 +70,32 @@ def describe_members(answers: Sequence[NodeFacts], earlier: Mapping[str, NodeSta
     answered = {row.member for row in rows if row.answer.status or row.answer.standing}
     missing = [row for row in _reported_rows(answers) if row.member not in answered]
     hosts = [name_at(answer.endpoint, (one.standing for one in answers)) for answer in answers]
-    unnamed = sum(not row.name for row in rows)
-    is_only_pair = unnamed == 1 == len({row.member for row in missing} - {row.member for row in rows})
-    # The rows that know their member choose first.
-    for index, row in sorted(enumerate(rows), key=lambda pair: not pair[1].name):
-        if row.name:
-            same = [one for one in missing if one.member == row.member]
-        else:
-            same = [one for one in missing if is_only_pair or one.name == hosts[index]]
-        if same:
-            rows[index] = replace(same[0], answer=row.answer)
-            missing.remove(same[0])
+    announced = {(_place(one.address), one.member) for answer in answers for one in answer.announced if one.address}
+    clues: tuple[Callable[[int, MemberRow], bool], ...] = (
+        lambda index, one: one.member == rows[index].member,
+        lambda index, one: not rows[index].name and (_place(answers[index].endpoint), one.member) in announced,
+        lambda index, one: not rows[index].name and one.name == hosts[index],
+        lambda index, _: not rows[index].name and sum(not row.name for row in rows) == len(missing) == 1,
+    )
+    for is_same, index in product(clues, range(len(rows))):
+        if same := next((one for one in missing if is_same(index, one)), None):
+            rows[index] = replace(same, answer=answers[index])
+            missing.remove(same)
+    if missing and (unnamed := sum(not row.name for row in rows)):
+        among = tuple(missing)
+        rows = [row if row.name else replace(row, among=among) for row in rows]
+        missing = [MemberRow(UNASKED, among=among)] * (len(among) - unnamed)
     has_majority = any(answer.status and answer.status.is_quorum_available for answer in answers)
     names = {row.name or host for row, host in zip(rows, hosts, strict=True)}
     return [
         *(replace(row, reason=_reason(row, has_majority=has_majority)) for row in rows),
         *(replace(row, reason=_reason_without_endpoint(row, has_namesake=row.name in names)) for row in missing),
     ]
+
+
+def _place(address: str) -> str:
+    """Return what the spellings of one address on this machine have in common."""
+    return address.replace("localhost:", "127.0.0.1:", 1)
 
 
 def _own_row(answer: NodeFacts, earlier: NodeStatus | None) -> MemberRow:
@@ -102,12 +120,20 @@ def _reported_rows(answers: Sequence[NodeFacts]) -> list[MemberRow]:
 
 def _reason(row: MemberRow, *, has_majority: bool) -> str:
     answer = row.answer
-    if row.seen_by and not answer.is_too_old:
-        return f"{answer.reason}; other members reach {row.name}, so check its address and the way to it"
+    if (seen := _seen(row)) and not answer.is_too_old:
+        return f"{answer.reason}; other members reach {seen}, so check its address and the way to it"
     is_cut_off = has_majority and answer.status is not None and not answer.status.is_quorum_available
     return answer.reason or (f"{NO_MAJORITY}; check its network and its log" if is_cut_off else "")
 
 
+def _seen(row: MemberRow) -> str:
+    """Return which of the members that a row may stand for other members reach."""
+    return " and ".join(one.name for one in row.among or (row,) if one.seen_by)
+
+
 def _reason_without_endpoint(row: MemberRow, *, has_namesake: bool) -> str:
+    if row.among:
+        missed = " or ".join(one.name for one in row.among if not one.seen_by)
+        return missed and f"no node that has answered reaches {missed}"
     who = "the member that had this name with another disk" if has_namesake else "it"
     return "" if row.seen_by else f"no node that has answered reaches {who}"

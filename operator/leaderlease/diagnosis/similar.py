@@ -2,8 +2,10 @@
 
 import difflib
 import heapq
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
+
+from leaderlease.base.parsing.names import split_part
 
 SIMILARITY_MIN: Final = 0.7
 """The least difflib ratio of two names that count as similar. Two swapped letters out of four give 0.75."""
@@ -27,14 +29,19 @@ def similar_words(word: str, words: Iterable[str]) -> list[str]:
     return difflib.get_close_matches(word, nearest, SIMILAR_MAX, SIMILARITY_MIN) if nearest else []
 
 
-def similar_leases(name: str, names: Iterable[str]) -> list[str]:
+def similar_leases(name: str, names: Collection[str]) -> list[str]:
     """Return similar names in the same namespace, then the same name in other namespaces.
+
+    A job comes first if ``name`` only lacks its set.
 
     The parts are compared separately. Otherwise all leases of a namespace with a long name would be similar.
     """
     namespace, _, short = name.partition("/")
-    others = [other.partition("/")[::2] for other in set(names) if other != name]
+    parts = {other for other in names if split_part(other)[1]}
+    jobs = sorted(other for other in parts if other.startswith(f"{namespace}/") and split_part(other)[1] == short)
+    others = [other.partition("/")[::2] for other in set(names) - parts if other != name]
     here = similar_words(short, (other for space, other in others if space == namespace))
     spaces = sorted(space for space, other in others if other == short)
     spaces = list(dict.fromkeys((*similar_words(namespace, spaces), *spaces)))
-    return [*(f"{namespace}/{other}" for other in here), *(f"{space}/{short}" for space in spaces)][:SIMILAR_MAX]
+    similar = [*jobs, *(f"{namespace}/{other}" for other in here), *(f"{space}/{short}" for space in spaces)]
+    return similar[:SIMILAR_MAX]

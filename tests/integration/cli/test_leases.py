@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from leaderlease import blocking
-from leaderlease.cli import leases
+from leaderlease.cli import get
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.output import Stream, Table, show
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
@@ -210,9 +210,9 @@ def test_get_at_all_nodes_shows_the_candidates_of_each(
 
     def candidates() -> list[str]:
         if is_set:
-            leases._show_lease(connection, "all/keys", "json")
+            get._show_lease(connection, "all/keys", "json")
         else:
-            leases._show_list(connection, "all/", "json")
+            get._show_list(connection, "all/", "json")
         return json.loads(capsys.readouterr().out)["items"][0]["candidates"]
 
     with (

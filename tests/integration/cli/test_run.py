@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.cli import main
-from leaderlease.cli.leases import get
+from leaderlease.cli.get import get
 from leaderlease.cli.run import run
 from leaderlease.run import watchdog
 from support.commands import Ran

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 from rich.cells import cell_len
 
-from leaderlease.cli import inspect, leases, quorum, status
+from leaderlease.cli import get, inspect, quorum, status
 from leaderlease.cli.output import Table, show_table
 from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.diagnosis.members import MemberRow
@@ -30,7 +30,7 @@ Draw = Callable[[Table, int], list[str]]
 
 def lease_table(name: str = "production/billing", holder: str = PODS[0]) -> Table:
     now_ms = int(time.time() * 1000)
-    return leases.lease_table([LeaseInfo(name, "held", Holder(holder, "", ""), TERM, 3_000, 2_000, now_ms, PODS[1:])])
+    return get.lease_table([LeaseInfo(name, "held", Holder(holder, "", ""), TERM, 3_000, 2_000, now_ms, PODS[1:])], {})
 
 
 def serving_node(name: str, endpoint: str, **fields: object) -> MemberRow:

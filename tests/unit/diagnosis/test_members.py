@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from leaderlease.cli.status import summarize
 from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.diagnosis.members import describe_members
+from leaderlease.wire.session.members import MemberEndpoint
 from leaderlease.wire.standing import Standing
 from leaderlease.wire.tolerance import link_warning
 from unit.cli.test_findings import OTHER, changed, founded, voter
@@ -46,12 +47,24 @@ def test_only_silent_endpoint_is_the_only_missing_member() -> None:
     assert (row.state, row.seen_by, row.missed_by) == ("seen by peers", ("a",), ("b",))
 
 
-def test_of_several_silent_endpoints_only_the_host_tells_the_member() -> None:
-    assert listed(voter("a", THREE, works=False), silent("b.nodes.svc:7400"), silent("10.0.0.3:7400"))[1:] == [
+def test_host_tells_one_member_and_leaves_only_the_other() -> None:
+    assert listed(voter("a", THREE, works=False), silent("10.0.0.3:7400"), silent("b.nodes.svc:7400"))[1:] == [
+        ("c", "10.0.0.3:7400", "unreachable"),
         ("b", "b.nodes.svc:7400", "unreachable"),
-        ("", "10.0.0.3:7400", "unreachable"),
-        ("c", "", "unreachable"),
     ]
+
+
+def test_announced_address_tells_the_member_on_a_shared_host() -> None:
+    announced = (MemberEndpoint("b", "127.0.0.1:7410"), MemberEndpoint("c", "127.0.0.1:7420"))
+    alone = replace(voter("a", THREE, works=False), announced=announced)
+    assert [row[0] for row in listed(alone, silent("localhost:7420"), silent("127.0.0.1:7410"))] == ["a", "c", "b"]
+
+
+@pytest.mark.parametrize("tunnels", [1, 2])
+@pytest.mark.parametrize(("works", "state"), [(False, "unreachable"), (True, "seen by peers")])
+def test_members_that_cannot_be_told_apart_have_one_row_each(tunnels: int, works: bool, state: str) -> None:
+    rows = describe_members([voter("a", THREE, works=works), *(silent(f"localhost:{n}") for n in range(tunnels))])
+    assert [(row.name, row.label, row.state) for row in rows[1:]] == [("", "b or c", state)] * 2
 
 
 def test_endpoint_keeps_the_member_that_has_answered_there() -> None:

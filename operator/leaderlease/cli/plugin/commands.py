@@ -17,6 +17,7 @@ from leaderlease.cli import quorum as cli_quorum
 from leaderlease.cli import status as cli_status
 from leaderlease.cli import why as cli_why
 from leaderlease.cli.connection import Connection
+from leaderlease.cli.get import get as get_command
 from leaderlease.cli.member_discovery import KnownEndpoints
 from leaderlease.cli.output import show
 from leaderlease.cli.plugin.access import connect
@@ -159,7 +160,7 @@ def root() -> None:
     """
 
 
-@root.command(short_help=cli.COMMANDS["get"].summary, params=_parameters(leases.get, "is_watching"))
+@root.command(short_help=cli.COMMANDS["get"].summary, params=_parameters(get_command, "is_watching"))
 @click.argument("name", required=False)
 @shared_options
 @click.pass_obj
@@ -182,12 +183,12 @@ def get(settings: Settings, name: str | None, is_watching: bool) -> None:
             _lease(settings, name, types.LEASE_OR_PARTS) as lease,
             _if_forbidden(lambda: show_copies(settings, lease, is_watching=is_watching)),
         ):
-            _call(leases.get, lease, name=lease, is_watching=is_watching)
+            _call(get_command, lease, name=lease, is_watching=is_watching)
         return
     namespace = asyncio.run(settings.chosen_namespace())
     prefix = namespace and f"{namespace}/"
     with _if_forbidden(lambda: show_copies(settings, None, is_watching=is_watching)):
-        _call(leases.get, prefix, name=None, prefix=prefix, is_watching=is_watching)
+        _call(get_command, prefix, name=None, prefix=prefix, is_watching=is_watching)
 
 
 @root.command(short_help=cli.COMMANDS["why"].summary)

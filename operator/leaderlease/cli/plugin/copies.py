@@ -7,7 +7,7 @@ from typing import Final
 import click
 
 from leaderlease.base.parsing.names import split_part
-from leaderlease.cli import leases
+from leaderlease.cli import get
 from leaderlease.cli.output import show
 from leaderlease.cli.plugin.kubectl import Forbidden, Kubectl
 from leaderlease.cli.plugin.quorums import LEASES
@@ -99,13 +99,13 @@ async def show_copies(settings: Settings, name: str | None, *, is_watching: bool
     bodies = await read()
     if is_watching:
         click.echo(COPY, err=True)
-        stream = leases.change_stream(settings.output)
+        stream = get.change_stream(settings.output)
         shown: dict[str, LeaseInfo] = {}
         while True:
             for body in bodies:
                 info = info_of(body)
                 if change := change_of(body, shown.get(info.name)):
-                    leases.show_change(stream, change)
+                    get.show_change(stream, change)
                     shown[info.name] = info
             await asyncio.sleep(WATCH_PAUSE_S)
             bodies = await read()
@@ -114,10 +114,10 @@ async def show_copies(settings: Settings, name: str | None, *, is_watching: bool
         found = [info for info in map(info_of, bodies) if info.term and not specs[info.name].is_set]
         sets = {name: spec for name, spec in specs.items() if spec.is_set}
         note = COPY if found or sets else f"no leases have been held yet; {COPY}"
-        leases.show_items(settings.output, found, sets, JobListing(note=note), is_summary=True)
+        get.show_items(settings.output, found, specs, JobListing(note=note), is_summary=True)
     elif (info := known_info(bodies[0])).term:
         click.echo(COPY, err=True)
-        show(settings.output, info, leases.lease_table([info]), [name])
+        show(settings.output, info, get.lease_table([info], {}), [name])
     else:
         raise LeaderLeaseError(f"{name}: the lease has never been held; `kubectl leaderlease why {name}` explains it")
 

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 PORT_DEFAULT: Final = 7408
 """None of the default ports of ``leaderlease dev``, whatever its number of nodes."""
+DEMO_LEASE: Final = "demo/first"
 _COMMAND: Final = re.compile(r"`(leaderlease (?:quorum|status|get|why)\b(?![^`]*--endpoints)[^`]*)`")
 """A command in a message that connects to the nodes, and does not name them."""
 
@@ -77,6 +78,7 @@ def ui(listen: tuple[str, int], connection: Connection) -> None:
     from leaderlease.cli.member_discovery import KnownEndpoints
     from leaderlease.cli.ui.table import FirstStep
     from leaderlease.cli.why import explain_lease
+    from leaderlease.diagnosis.commands import SHOWN_S
 
     # The page outlasts nodes that do not answer, but a TLS file that cannot be used is an error now.
     connection.client()
@@ -93,8 +95,14 @@ def ui(listen: tuple[str, int], connection: Connection) -> None:
         return explain_lease(directory.connection, name, flags())
 
     def first_step() -> FirstStep:
-        advice = "A lease appears here when it is declared or first held. To try one, declare it, and then open it:"
-        return FirstStep(advice, shlex.join(("leaderlease", "declare", "demo/first", *flags())))
+        advice = (
+            "A lease appears here when it is declared or first held. To watch an election, run this command. "
+            f"Two candidates then lead in turn, for {SHOWN_S} s each:"
+        )
+        declare = shlex.join(("leaderlease", "declare", DEMO_LEASE, *flags()))
+        run = shlex.join(("leaderlease", "run", "--lease", DEMO_LEASE, *flags()))
+        alice, bob = (f"{run} --identity {name} -- sleep {SHOWN_S}" for name in ("alice", "bob"))
+        return FirstStep(advice, f"{declare} && ({alice} & {bob}; wait)")
 
     directory = KnownEndpoints(dataclasses.replace(connection, advise=advise))
     asyncio.run(directory.ask_all())

@@ -9,6 +9,7 @@
 - The parts of a set are counted with each list. They are not watched, because keys can change at any rate.
 - So are the jobs, with one request for all sets. Only the counts go into the table.
 - Each node knows only its own candidates. So after each list, the other nodes are asked for theirs.
+- Without a majority, the table gets the last holders that the remaining nodes know, unless it has later ones.
 - A frozen node sends no changes. So the table is not current while its node is late, or too many others are.
 """
 
@@ -27,6 +28,7 @@ from leaderlease.cli.ui.probe import Probe
 from leaderlease.cli.ui.table import LEASES_MAX, JobCounts, KeyRow, LeaseTable, Row, SetRow
 from leaderlease.client.queries import list_awaited
 from leaderlease.client.sdk import Client
+from leaderlease.diagnosis.holders import as_last_known, with_sessions
 from leaderlease.diagnosis.jobs import FAILED, UNFINISHED, read_jobs
 from leaderlease.diagnosis.sets import read_parts
 from leaderlease.diagnosis.terms import last_renewal
@@ -77,6 +79,7 @@ class TableFeed:
         self._cluster = ""
         self._listed: tuple[Probe, float] | None = None
         self._needs_list = asyncio.Event()
+        self._asked_in_outage: set[Client] = set()
 
     @property
     def is_current(self) -> bool:
@@ -110,7 +113,7 @@ class TableFeed:
             try:
                 if (source := self._choose()) is not None:
                     await self._follow(source)
-                elif not self._cluster:
+                else:
                     await self._list_without_majority()
             except LeaseRefused as error:
                 if self._own_prefix and not self.prefix:
@@ -146,16 +149,18 @@ class TableFeed:
         return self._others(status)[: majority(status.members_total) - 1]
 
     async def _list_without_majority(self) -> None:
-        """Fill an empty table with what any node knows, so that the page can show the last known holders."""
-        for probe in self._probes:
-            if probe.client is not None and (status := probe.status) is not None and not status.is_quorum_available:
-                await self._list(probe.client, status.cluster)
-                return
+        """List what the nodes without a majority know, whenever another one answers. They learn nothing new."""
+        alone = {probe.client: probe.status for probe in self._probes if probe.client and not probe.has_majority}
+        for client, status in alone.items():
+            if status is not None and client not in self._asked_in_outage:
+                await self._list(client, status.cluster, self._others(status), is_outage=True)
+                self._asked_in_outage = {client, *(self._asked_in_outage & alone.keys())}
 
     async def _follow(self, probe: Probe) -> None:
         client, status, since_s = probe.client, probe.last, probe.steady_since_s
         assert client is not None
         assert status is not None
+        self._asked_in_outage.clear()
 
         async def list_repeatedly() -> None:
             while True:
@@ -198,34 +203,43 @@ class TableFeed:
             if change.kind != "state" and _progress(change) >= (known.term, not known.holder):
                 self._table.put(_changed(known, change))
 
-    async def _list(self, client: Client, cluster: str, witnesses: Sequence[Client] = ()) -> list[LeaseInfo]:
+    async def _list(
+        self, client: Client, cluster: str, witnesses: Sequence[Client] = (), *, is_outage: bool = False
+    ) -> list[LeaseInfo]:
         """Update the table, and return the node's own list."""
         table = self._table
         if self._cluster not in ("", cluster):
             for name in list(table.rows):
                 table.remove(name)
         version = table.version
-        listed = await self._recent(client)
+        listed = await self._recent(client, is_outage=is_outage)
         now_ms = round(time.time() * 1_000)
         infos: dict[str, LeaseInfo | None] = {info.name: info for info in listed}
-        lists = await asyncio.gather(*(_within(self._recent(one), WITNESS_TIMEOUT_S) for one in witnesses))
+        others = (self._recent(one, is_outage=is_outage) for one in witnesses)
+        lists = await asyncio.gather(*(_within(listing, WITNESS_TIMEOUT_S) for listing in others))
         for other in chain.from_iterable(lists):
             own = infos.get(other.name)
             if own is None or _progress(own) < _progress(other):
                 infos[other.name] = other
                 self._needs_list.set()
         specs, (jobs, sets_of_jobs) = await asyncio.gather(self._read_declarations(client), self._count_jobs(client))
-        sets = sets_of_jobs | await _count_parts(client, specs)
+        sets = await _count_parts(client, specs, is_outage=is_outage)
+        sets |= {name: replace(sets.get(name, one), job_keys=one.job_keys) for name, one in sets_of_jobs.items()}
         behind = [name for name, info in infos.items() if self._is_behind(name, info, version)]
-        for name in behind[:READS_MAX]:
+        reads_max = 0 if is_outage else READS_MAX
+        for name in behind[:reads_max]:
             infos[name] = await client.get(name)
-        if kept := set(behind[READS_MAX:]):
+        if kept := set(behind[reads_max:]):
             self._needs_list.set()
-        for name in sorted(table.rows.keys() | infos.keys() | specs.keys() | jobs.keys()):
+        if is_outage:
+            kept |= table.rows.keys() - infos.keys()
+        else:
+            infos |= {info.name: info for info in await with_sessions(client, list(filter(None, infos.values())))}
+        for name in sorted(table.rows.keys() | infos.keys() | specs.keys() | jobs.keys() | sets.keys()):
             known, info, spec = table.rows.get(name), infos.get(name), specs.get(name)
             if known is not None and (name in kept or table.version_of(name) > version):
                 table.put(_with_settings(known, info, spec, sets.get(name), jobs.get(name)))
-            elif info is not None or spec is not None or name in jobs:
+            elif info is not None or spec is not None or name in jobs or name in sets:
                 row = _listed(name, info, known, now_ms=now_ms)
                 table.put(_with_settings(row, info, spec, sets.get(name), jobs.get(name)))
             elif known is not None:
@@ -247,11 +261,15 @@ class TableFeed:
         known = self._table.rows.get(name)
         if known is None or info is None or self._table.version_of(name) > version:
             return False
+        if info.last_held is not None:
+            # The outage may have ended that term. A node that has restarted since knows less about it than the table.
+            return (info.term, info.last_held.age_ms is not None) <= (known.term, False)
         return _progress(info) < (known.term, not known.holder)
 
-    async def _recent(self, client: Client) -> list[LeaseInfo]:
+    async def _recent(self, client: Client, *, is_outage: bool) -> list[LeaseInfo]:
         """List the leases without the vacant ones that are only on disk. They could crowd out those that are held."""
-        return await client.list(self.prefix, recent=True)
+        listed = await client.list(self.prefix, recent=True)
+        return [as_last_known(info) for info in listed] if is_outage else listed
 
     async def _read_declarations(self, client: Client) -> dict[str, Spec]:
         if not self._refusal_of_declarations:
@@ -263,7 +281,7 @@ class TableFeed:
 
     async def _count_jobs(self, client: Client) -> tuple[dict[str, JobCounts], dict[str, SetRow]]:
         """Return the counts for each row with jobs, and the sets among them: a pod cannot list declarations."""
-        listing = await read_jobs(client, self.prefix)
+        listing = await read_jobs(client, self.prefix, with_added=True)
         self._note_on_jobs = listing.note
         results: defaultdict[str, Counter[str]] = defaultdict(Counter)
         for name, job in listing.jobs.items():
@@ -272,7 +290,11 @@ class TableFeed:
             name: JobCounts(total=one.total(), failed=one[FAILED], unfinished=one[UNFINISHED], ahead=one["ahead"])
             for name, one in results.items()
         }
-        return counts, {name: SetRow(0) for name in counts if name not in listing.jobs}
+        keys: defaultdict[str, list[str]] = defaultdict(list)
+        for parent, key in map(split_part, sorted(listing.jobs.keys() | listing.added.keys())):
+            if key:
+                keys[parent].append(key)
+        return counts, {name: SetRow(0, job_keys=tuple(names)) for name, names in keys.items()}
 
 
 async def _within(listing: Awaitable[list[LeaseInfo]], timeout_s: float) -> list[LeaseInfo]:
@@ -283,13 +305,14 @@ async def _within(listing: Awaitable[list[LeaseInfo]], timeout_s: float) -> list
     return []
 
 
-async def _count_parts(client: Client, specs: dict[str, Spec]) -> dict[str, SetRow]:
+async def _count_parts(client: Client, specs: dict[str, Spec], *, is_outage: bool) -> dict[str, SetRow]:
     """Return a summary of each set. Shards come first, because their count can show a fault."""
     rows = {name: SetRow(spec.shards) for name, spec in specs.items() if spec.is_set}
     names = sorted(rows, key=lambda name: specs[name].keys)[:SETS_MAX]
 
     async def count(name: str) -> None:
-        parts = await read_parts(client, name, specs[name])
+        finds_stall = specs[name].shards > 0 and not is_outage
+        parts = await read_parts(client, name, specs[name], finds_stall=finds_stall, is_outage=is_outage)
         keys = (
             KeyRow(split_part(info.name)[1], _leader(info), info.term, info.acquired_at_ms) for info in parts.first_keys
         )
@@ -300,6 +323,7 @@ async def _count_parts(client: Client, specs: dict[str, Spec]) -> dict[str, SetR
             has_more=parts.has_more,
             by_shard=parts.by_shard,
             keys=tuple(keys),
+            stall=parts.stall.reason if parts.stall is not None else "",
         )
 
     for first in range(0, len(names), SETS_AT_ONCE_MAX):
@@ -326,7 +350,8 @@ def _changed(known: Row, change: Transition) -> Row:
     holder = _leader(change)
     since_ms = last_renewal(change) or (change.at_ms if change.is_on_time else 0)
     waiting = tuple(name for name in known.waiting if name != holder)
-    return replace(known, holder=holder, term=change.term, since_ms=since_ms, is_in_lock_delay=False, waiting=waiting)
+    changed = replace(known, holder=holder, term=change.term, since_ms=since_ms, waiting=waiting)
+    return replace(changed, is_in_lock_delay=False, is_disconnected=False, seen_ms=0)
 
 
 def _listed(name: str, info: LeaseInfo | None, known: Row | None, *, now_ms: int) -> Row:
@@ -337,8 +362,18 @@ def _listed(name: str, info: LeaseInfo | None, known: Row | None, *, now_ms: int
     since_ms = info.acquired_at_ms if holder else last_renewal(info, now_ms=now_ms) or 0
     if known is not None and (known.term, known.holder) == (info.term, holder):
         since_ms = known.since_ms or since_ms
+    seen_ms: int | None = 0
+    if (last := info.last_held) is not None:
+        seen_ms = None if last.age_ms is None else now_ms - last.age_ms
     return Row(
-        name, holder=holder, term=info.term, since_ms=since_ms, is_in_lock_delay=info.is_in_lock_delay, waiting=waiting
+        name,
+        holder=holder,
+        term=info.term,
+        since_ms=since_ms,
+        is_in_lock_delay=info.is_in_lock_delay,
+        waiting=waiting,
+        is_disconnected=info.is_connected is False,
+        seen_ms=seen_ms,
     )
 
 
@@ -350,7 +385,7 @@ def _with_settings(
     return replace(
         row,
         duration_ms=source.duration_ms if source is not None else row.duration_ms,
-        is_paused=spec is not None and spec.mode == "Paused",
+        mode=spec.mode if spec is not None and spec.mode != "Active" else "",
         parts=parts,
         jobs=jobs,
     )

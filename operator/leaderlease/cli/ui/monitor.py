@@ -54,11 +54,13 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         phase: The holders in ``leases`` are current only if this is ``live``.
         message: What is wrong. May be empty.
+        current_at_ms: When the holders were last current, on the wall clock, or 0.
         learners_note, leases_note: What is left out, and why.
     """
 
     phase: Phase
     message: str
+    current_at_ms: int
     health: Health
     nodes: list[NodeRow]
     learners: list[LearnerRow]
@@ -106,6 +108,7 @@ class Monitor:
         self._refusal_of_learners = ""
         self._is_wanted = asyncio.Event()
         self._woke_s: float | None = None
+        self._current_at_ms = 0
 
     def state(self, cursor: str) -> State:
         """Return the present state, with the changes of leases after ``cursor``."""
@@ -114,11 +117,14 @@ class Monitor:
             self._woke_s = time.monotonic()
         health = self._judge([probe.answer for probe in self._probes])
         phase, message = self._phase(health, awake_s=time.monotonic() - self._woke_s)
+        if phase == "live":
+            self._current_at_ms = round(time.time() * 1_000)
         refusal = self._refusal_of_learners
         rows = sorted(self._members(), key=lambda row: (not row.name, len(row.name), row.name))
         return State(
             phase=phase,
             message=self._advise(message),
+            current_at_ms=self._current_at_ms,
             health=replace(health, warnings=[self._advise(warning) for warning in health.warnings]),
             nodes=[describe_node(replace(row, reason=self._advise(row.reason))) for row in rows],
             learners=self._learners,
@@ -175,7 +181,8 @@ class Monitor:
             self._directory.forget_all_but({latest.member, *(member for _, member, _, _ in latest.peers)})
         # A member that has answered before, and that only the others reach now, may have another address.
         used = {probe.endpoint for probe in self._probes if probe.last is not None}
-        lost = (not row.answer.endpoint or (row.seen_by and row.answer.endpoint in used) for row in self._members())
+        rows = self._members()
+        lost = (row.among or not row.answer.endpoint or (row.seen_by and row.answer.endpoint in used) for row in rows)
         if not answers or any(lost):
             await self._directory.search(answers)
 

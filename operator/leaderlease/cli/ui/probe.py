@@ -7,6 +7,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Final
 
 from leaderlease.base.net.reasons import reason_at
+from leaderlease.cli.survey import announced_to
 from leaderlease.client.sdk import Client
 from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.errors import LeaderLeaseError
@@ -83,6 +84,7 @@ class Probe:
             failure="" if status is not None else self._failure or "it does not answer",
             is_too_old=status is None and self.reported.is_too_old,
             round_trip_ms=self.round_trip_ms,
+            announced=announced_to(self.client) if self.client is not None else (),
         )
 
     @property

@@ -22,6 +22,7 @@ class Health(msgspec.Struct, frozen=True):
 class Peer(msgspec.Struct, frozen=True):
     """Another member, as one node sees it. The round trip is None if it is unknown."""
 
+    name: str
     is_reachable: bool
     round_trip_ms: float | None
 
@@ -71,7 +72,7 @@ def describe_node(row: MemberRow) -> NodeRow:
     answer = row.answer
     reason = row.reason or ("" if answer.endpoint else "other members reach it; no endpoint of this page does")
     figures = _figures(answer.status, answer.round_trip_ms) if answer.status is not None else None
-    return NodeRow(row.name, row.member, answer.endpoint, row.state, reason, figures)
+    return NodeRow(row.label, row.member, answer.endpoint, row.state, reason, figures)
 
 
 def describe_learner(info: MemberInfo) -> LearnerRow:
@@ -91,5 +92,5 @@ def _figures(status: NodeStatus, round_trip_ms: float | None) -> Figures:
         round_trip_ms=round_trip_ms,
         leases_held=status.leases_held,
         sessions=status.sessions,
-        peers={member: Peer(is_up, ms if ms >= 0 else None) for _, member, is_up, ms in status.peers},
+        peers={member: Peer(name, is_up, ms if ms >= 0 else None) for name, member, is_up, ms in status.peers},
     )

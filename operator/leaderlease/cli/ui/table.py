@@ -36,6 +36,8 @@ class SetRow(msgspec.Struct, frozen=True, gc=False):
         has_more: Whether further keys were not counted.
         by_shard: The owner of each shard, or an empty string.
         keys: The first of the held keys.
+        stall: The reason of ``why`` if nobody works on some shards that have an owner.
+        job_keys: The keys of its scheduled jobs.
     """
 
     shards: int
@@ -44,6 +46,8 @@ class SetRow(msgspec.Struct, frozen=True, gc=False):
     has_more: bool = False
     by_shard: tuple[str, ...] = ()
     keys: tuple[KeyRow, ...] = ()
+    stall: str = ""
+    job_keys: tuple[str, ...] = ()
 
 
 class JobCounts(msgspec.Struct, frozen=True, gc=False):
@@ -68,6 +72,9 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
             it expired. 0 if unknown.
         duration_ms: None for a permanent lock, and 0 if unknown.
         waiting: The candidates that wait at any node that has answered.
+        mode: The declared mode, unless it is ``Active``.
+        is_disconnected: Whether no node that answers has a session of the holder of a permanent lock.
+        seen_ms: When the holder was last seen, if a node without a majority has named it. None if it does not know.
     """
 
     name: str
@@ -75,11 +82,13 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     term: int = 0
     since_ms: int = 0
     duration_ms: int | None = 0
-    is_paused: bool = False
+    mode: str = ""
     is_in_lock_delay: bool = False
     parts: SetRow | None = None
     jobs: JobCounts | None = None
     waiting: tuple[str, ...] = ()
+    is_disconnected: bool = False
+    seen_ms: int | None = 0
 
 
 class FirstStep(msgspec.Struct, frozen=True):

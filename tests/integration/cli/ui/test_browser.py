@@ -14,7 +14,7 @@ from leaderlease.cli.ui.table import BATCH_ROWS_MAX
 from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
-from support.browser import NARROW, assert_accessible, assert_fits, row_of, run_shown_command
+from support.browser import NARROW, assert_accessible, assert_fits, row_of, shown_command
 from support.commands import Candidate
 from support.ui import Ui
 from support.waiting import PATIENCE_S
@@ -216,14 +216,18 @@ def test_key_of_a_single_lease_gets_no_advice_to_declare_a_set(page: Page, ui: U
     expect(page.locator(".command")).to_contain_text("leaderlease why shop/billing ")
 
 
-def test_empty_quorum_has_a_command_that_leads_to_the_first_lease(page: Page, tmp_path: Path) -> None:
+def test_empty_quorum_has_a_command_that_shows_an_election(page: Page, tmp_path: Path) -> None:
     with LocalQuorum(tmp_path, 1, auto_declare=False) as quorum, Ui(tmp_path, quorum.endpoints) as ui:
         page.goto(ui.url)
         expect(page.get_by_role("heading", name="There are no leases yet")).to_be_visible()
         assert_accessible(page)
-        run_shown_command(page.locator("#list-empty"))
-        expect(listed(page)).to_have_text(["demo/first"])
-        expect(page.locator("#list-empty")).to_be_hidden()
+        with shown_command(page.locator("#list-empty")):
+            expect(listed(page)).to_have_text(["demo/first"])
+            expect(page.locator("#list-empty")).to_be_hidden()
+            row_of(page, "demo/first").click()
+            candidates = page.get_by_role("group", name="Candidates")
+            expect(candidates.locator(".badge")).to_have_text(["Held", "Waiting"])
+            assert sorted(candidates.locator(".identity").all_inner_texts()) == ["alice", "bob"]
 
 
 def test_markup_in_the_name_of_a_holder_stays_text(page: Page, ui: Ui, client: blocking.Client) -> None:

@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
-from support.browser import NARROW, assert_accessible, assert_fits, row_of, run_shown_command
+from support.browser import NARROW, assert_accessible, assert_fits, row_of, shown_command
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
@@ -131,7 +131,8 @@ def test_page_that_starts_during_an_outage_follows_the_members_and_names_them(
         expect(page.locator(".reason")).to_have_text("NoCandidate")
         for node in quorum.nodes:
             expect(page.locator("#lease .command")).to_contain_text(node.endpoint)
-        run_shown_command(page.locator("#lease"))
+        with shown_command(page.locator("#lease")):
+            expect(page.locator(".reason")).to_have_text("Held")
 
 
 def test_outage_brings_no_note_about_jobs(page: Page, quorum: LocalQuorum, tmp_path: Path) -> None:

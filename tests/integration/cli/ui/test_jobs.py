@@ -1,6 +1,7 @@
 """Scheduled jobs on the page, against real nodes."""
 
 import asyncio
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
@@ -16,6 +17,7 @@ from leaderlease.diagnosis.jobs import read_jobs
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED
+from support.processes import succeed
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S
 
@@ -77,9 +79,9 @@ def test_jobs_are_asked_for_beside_the_declarations(quorum: LocalQuorum, monkeyp
         steps.append("declarations are listed")
         return found
 
-    async def note_jobs(client: leaderlease.Client, prefix: str) -> Any:
+    async def note_jobs(client: leaderlease.Client, prefix: str, **options: bool) -> Any:
         steps.append("jobs are asked for")
-        return await read_jobs(client, prefix)
+        return await read_jobs(client, prefix, **options)
 
     async def fill() -> None:
         async with leaderlease.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
@@ -178,3 +180,33 @@ def test_full_set_shows_its_failed_job_first_until_that_succeeds(page: Page, ui:
     expect(row_of(page, "web/jobs").locator(".good")).to_have_text("1,000 jobs")
     expect(page.get_by_role("radio", name="With failed jobs")).to_be_hidden()
     expect(links.first).to_have_text("sync-0")
+
+
+def test_job_is_found_by_its_short_name_and_a_key_gets_a_hint(page: Page, ui: Ui) -> None:
+    from playwright.sync_api import expect
+
+    page.goto(ui.url)
+    links = page.locator("#list-foot").get_by_role("link")
+    for typed, found in (("BACK", ["shop/jobs/backup", "shop/sound/backup"]), ("new", ["shop/sound/new"])):
+        page.get_by_role("searchbox").fill(typed)
+        expect(links).to_have_text(found)
+    page.get_by_role("searchbox").fill("customer-7")
+    expect(page.locator("#list-foot")).to_contain_text("type its full name")
+    expect(links.first).to_have_text("shop/jobs/customer-7")
+    page.get_by_role("searchbox").fill("report")
+    page.keyboard.press("Enter")
+    expect(page.locator("#lease-name")).to_have_text("shop/jobs/report")
+    assert "shop/jobs/report" in ui.why("shop/report", "NoCandidate")["command"]
+
+
+def test_failed_job_has_the_time_of_its_failure_and_fits_a_phone(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+    from playwright.sync_api import expect
+
+    job = ui.why("shop/jobs/report", "JobFailed")["job"]
+    assert job["period_start_ms"] + (HOUR_S - 1) * 1_000 <= job["failed_at_ms"] <= time.time() * 1_000
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.goto(f"{ui.url}#/leases/shop/jobs")
+    table = page.get_by_role("group", name="Jobs", exact=True)
+    expect(table.locator("tbody td").first).to_have_text(re.compile(r"Failed \d.* ago"))
+    assert table.evaluate("table => table.scrollWidth - table.clientWidth") == 0
+    assert re.search(r"shop/jobs/report +Failed \d\w+ ago", succeed("leaderlease get shop/jobs", quorum.nodes).out)

@@ -52,7 +52,7 @@ def test_lease_is_listed_from_its_declaration_to_its_release(ui: Ui, client: blo
     client.declare("shop/paused", duration="never", mode="Paused")
     tab.until("live", lambda: {"shop/billing", "shop/paused"} <= tab.leases.keys())
     assert tab.leases["shop/billing"] == {"name": "shop/billing", "duration_ms": 60_000}
-    assert tab.leases["shop/paused"] == {"name": "shop/paused", "duration_ms": None, "is_paused": True}
+    assert tab.leases["shop/paused"] == {"name": "shop/paused", "duration_ms": None, "mode": "Paused"}
     ui.why("shop/billing", "NoCandidate")
 
     lease = client.acquire("shop/billing", "alice")

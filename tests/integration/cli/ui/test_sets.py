@@ -8,6 +8,7 @@ import pytest
 from leaderlease import blocking
 from leaderlease.cli.ui.feed import SETS_MAX
 from leaderlease.local.quorum import LocalQuorum
+from support.processes import succeed, type_in
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S
 
@@ -103,3 +104,37 @@ def test_of_too_many_sets_the_shards_are_counted_first(ui: Ui, client: blocking.
     tab.until("live", lambda: "web/queues" in tab.leases)
     assert tab.leases["web/queues"]["parts"]["held"] == 0
     assert sum(row["parts"]["held"] is not None for row in tab.leases.values()) == SETS_MAX
+
+
+def test_row_and_pane_agree_about_a_silent_owner(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+    from playwright.sync_api import expect
+
+    from support.browser import row_of
+
+    with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as owner:
+        owner.declare("mill/queues", shards=1, duration="30s")
+        for part in ("seat-0", "0"):
+            owner.abandon(owner.acquire(f"mill/queues/{part}", "carol"))
+    page.goto(ui.url)
+    expect(row_of(page, "mill/queues").locator(".warn")).to_have_text("Owner silent")
+    assert "carol has stopped renewing shard 0" in succeed("leaderlease get mill/queues", quorum.nodes).err
+    row_of(page, "mill/queues").click()
+    expect(page.locator(".verdict.warn .reason")).to_have_text("OwnerSilent")
+    expect(row_of(page, "mill/queues").locator(".warn")).to_have_text("Owner silent")
+
+
+def test_row_and_get_name_a_mode_that_admits_no_holder(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+    from playwright.sync_api import expect
+
+    from support.browser import row_of
+
+    with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as admin:
+        admin.acquire("mill/used", "carol").release()
+        for name in ("mill/used", "mill/unused"):
+            admin.declare(name, mode="ObserveOnly")
+    page.goto(ui.url)
+    for name in ("mill/used", "mill/unused"):
+        expect(row_of(page, name).locator(".state")).to_have_text("Observe only")
+    for command in ("get mill/used", "get --prefix mill/"):
+        assert "vacant, ObserveOnly" in succeed(f"leaderlease {command}", quorum.nodes).out
+    assert "ObserveOnly" in type_in("leaderlease get mill/unused", quorum.nodes).err

@@ -46,10 +46,11 @@ export function jobTable(all, filter, isCurrent) {
   ];
 }
 
-function row({ name, key, result, period_start_ms, succeeded_at_ms }, isCurrent) {
-  return h("tr", {},
+function row({ name, key, result, period_start_ms, succeeded_at_ms, failed_at_ms }, isCurrent) {
+  const failed = failed_at_ms && h("span.muted", { title: clock(failed_at_ms) }, ` ${since(failed_at_ms)} ago`);
+  return h("tr.job", {},
     h("th.key", { scope: "row" }, h("a", { href: addressOf(name) }, key)),
-    h("td", {}, badge(isCurrent ? TONES[result] : "quiet", result)),
-    h("td", {}, clock(period_start_ms)),
-    h("td", {}, succeeded_at_ms ? `${since(succeeded_at_ms)} ago` : "Never"));
+    h("td", {}, badge(isCurrent ? TONES[result] : "quiet", result), failed),
+    h("td", { "data-title": "Period" }, clock(period_start_ms)),
+    h("td", { "data-title": "Success" }, succeeded_at_ms ? `${since(succeeded_at_ms)} ago` : "Never"));
 }

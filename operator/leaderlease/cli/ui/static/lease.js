@@ -9,6 +9,7 @@ import { terms } from "./timeline.js";
 
 const PERIOD_MS = 500;
 const TONES = { Held: "good", Waiting: "quiet" };
+const STALLS = ["OwnerSilent", "DrainStuck", "LockDelay"];
 const SOUND = ["Held", "Healthy", "Free", "JobSucceeded", "JobAdded"];
 
 export class LeasePane {
@@ -48,6 +49,14 @@ export class LeasePane {
     else this.#poll.stop();
   }
 
+  /** Returns a row with the trouble that the pane shows, because the list may be read up to a minute later. */
+  agreeing(lease) {
+    const { explanation, is_current } = this.#answer ?? {};
+    if (lease.name !== this.#name || !explanation || !is_current) return lease;
+    const stall = STALLS.includes(explanation.reason) ? explanation.reason : "";
+    return { ...lease, is_disconnected: explanation.is_connected === false, parts: lease.parts && { ...lease.parts, stall } };
+  }
+
   draw() {
     if (!this.#name) return;
     const { explanation, error, is_current, jobs } = this.#answer ?? {};
@@ -74,9 +83,9 @@ export class LeasePane {
   }
 }
 
-function verdict({ reason, message, advice, command }, jobs, isCurrent) {
-  const trouble = reason === "JobsFailing" && troubles(jobs);
-  const tone = !isCurrent ? "quiet" : SOUND.includes(reason) ? "good" : "warn";
+function verdict({ reason, message, advice, command, is_connected }, jobs, isCurrent) {
+  const trouble = is_connected === false ? "Held, no session" : reason === "JobsFailing" && troubles(jobs);
+  const tone = !isCurrent ? "quiet" : SOUND.includes(reason) && !trouble ? "good" : "warn";
   const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
   return h(`div.verdict.${tone}`, {},
     h("p.reason", { role: "status" }, badge(tone, isCurrent ? trouble || reason : "Out of date")),

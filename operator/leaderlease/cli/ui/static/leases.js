@@ -12,13 +12,16 @@ const FILTERS = [
   ["Held", (lease) => lease.holder !== "" || lease.parts?.held > 0],
   ["No leader", (lease) => (lease.parts ? lacksOwners(lease.parts) : lease.holder === "" && !lease.jobs)],
   ["Never held", (lease) => lease.term === 0 && !lease.parts && !lease.jobs],
-  ["Paused", (lease) => lease.is_paused],
+  ["Paused", (lease) => lease.mode === "Paused"],
   ["With failed jobs", hasFailedJobs],
 ];
 const OWNERS_MAX = 16;
 // The pods of a workload differ in their last five characters.
 const OWNER_FRONT_CHARS = 4;
 const OWNER_TAIL_CHARS = 7;
+const PARTS_MAX = 3;
+const MODES = { Paused: "Paused", ObserveOnly: "Observe only" };
+const STALLS = { OwnerSilent: "Owner silent", DrainStuck: "Drain stuck", LockDelay: "Lock delay" };
 const LEASE_NAME = /^[^/\s]+\/[^/\s]+(\/.+)?$/s;
 
 export class LeasesView {
@@ -39,7 +42,7 @@ export class LeasesView {
     this.#pane = new LeasePane(document.getElementById("lease"), store, onChange);
     this.#list = new List(this.#grid, {
       head: () => head(store.phase === "live"),
-      cells: (lease) => cells(lease, store.phase === "live"),
+      cells: (lease) => cells(this.#pane.agreeing(lease), store.phase === "live", store.liveAt),
       isOpen: (lease) => lease.name === this.#openName,
       open: (name) => (location.hash = addressOf(name)),
     });
@@ -90,7 +93,7 @@ export class LeasesView {
     this.#grid.classList.toggle("has-failed-jobs", groups.at(-1).length > 0);
     const highest = matching.reduce((term, lease) => Math.max(term, lease.term), 0);
     this.#grid.style.setProperty("--term-digits", String(highest).length);
-    this.#grid.classList.toggle("has-sets", matching.some((lease) => lease.parts));
+    this.#grid.classList.toggle("has-long-states", matching.some((lease) => lease.parts || lease.is_disconnected || lease.mode));
     this.#filteredAt = this.#store.version;
   }
 
@@ -107,6 +110,28 @@ export class LeasesView {
     return !this.#shown.length && LEASE_NAME.test(typed) && !this.#store.leases.has(typed) ? typed : "";
   }
 
+  /** The full names of the jobs and held keys whose key contains the text of the filter, an equal one first. */
+  get #matchingParts() {
+    const typed = this.#text.value.trim().toLowerCase();
+    if (!typed) return [];
+    const found = this.#shown.flatMap(({ name, keys }) =>
+      keys.filter((key) => key.toLowerCase().includes(typed)).map((key) => ({ name: `${name}/${key}`, key })));
+    return found.sort((a, b) => a.key.length - b.key.length).map(({ name }) => name);
+  }
+
+  /** Says where the text of the filter may be the key of a set, because a row stands for its whole set. */
+  #partsHint() {
+    const links = (names) => names.slice(0, PARTS_MAX).map((name, index) =>
+      [index > 0 && ", ", h("a", { href: addressOf(name) }, name)]);
+    const parts = this.#matchingParts;
+    const more = parts.length > PARTS_MAX && ` and ${count(parts.length - PARTS_MAX)} more`;
+    if (parts.length) return ["Open ", links(parts), more];
+    const typed = this.#text.value.trim();
+    if (this.#shown.length || !typed || this.#unlistedName) return null;
+    const keys = this.#store.sorted.filter((lease) => lease.parts?.shards === 0).map(({ name }) => `${name}/${typed}`);
+    return keys.length > 0 && ["To open a key, type its full name, such as ", links(keys)];
+  }
+
   #foot() {
     const { leases, phase, state } = this.#store;
     const typed = this.#unlistedName;
@@ -114,7 +139,7 @@ export class LeasesView {
     if (!leases.size && phase !== "live") summary = "No leases have been read.";
     else if (this.#shown.length === leases.size) summary = `${plural(leases.size, "lease")}.`;
     return [
-      h("p", {}, summary, " ", state?.leases_note, " ",
+      h("p", {}, summary, " ", state?.leases_note, " ", this.#partsHint(),
         typed && h("a", { href: addressOf(typed) }, `Ask ${typed.split("/").length > 2 ? "who" : "why nobody"} holds ${typed}`)),
       h("p.keys", {}, h("kbd", {}, "/"), " filter ", h("kbd", {}, "↑"), h("kbd", {}, "↓"), " move ",
         h("kbd", {}, "Enter"), " open ", h("kbd", {}, "Esc"), " close"),
@@ -141,12 +166,14 @@ export class LeasesView {
     this.#text.select();
   }
 
-  /** Opens the lease whose full name is in the filter, or else the first match. */
+  /** Opens the lease whose full name is in the filter, or the job or key with that name, or else the first match. */
   #openTyped(event) {
     const typed = this.#text.value.trim();
-    if (this.#unlistedName || this.#store.leases.has(typed)) {
+    const isFull = this.#unlistedName || this.#store.leases.has(typed);
+    const name = isFull ? typed : this.#matchingParts.find((part) => part.endsWith(`/${typed}`));
+    if (name) {
       this.#grid.focus();
-      location.hash = addressOf(typed);
+      location.hash = addressOf(name);
     } else {
       this.#list.onKey(event);
     }
@@ -156,24 +183,33 @@ export class LeasesView {
 function head(isLive) {
   const holder = isLive ? "Holder" : "Last known holder";
   const titles = {
-    name: "Lease", state: "State", holder, term: "Term", age: "For", waiting: "Waiting", duration: "Duration",
+    name: "Lease", state: "State", holder, term: "Term", age: isLive ? "For" : "Last seen", waiting: "Waiting",
+    duration: "Duration",
   };
   return Object.entries(titles).map(([kind, title]) => h(`div.${kind}`, { role: "columnheader" }, title));
 }
 
-function cells(lease, isLive) {
+function cells(lease, isLive, liveAt) {
   const duration = lease.duration_ms === null ? "permanent" : lease.duration_ms ? span(lease.duration_ms) : NOTHING;
   const contents = {
-    name: h("a", { href: addressOf(lease.name), tabindex: -1 }, shortened(lease.name)),
+    name: [h("a", { href: addressOf(lease.name), tabindex: -1 }, shortened(lease.name)),
+      lease.duration_ms === null && h("span.permanent", {}, duration)],
     state: isLive ? stateOf(lease) : badge("quiet", "Unknown"),
     holder: lease.holder ? shortened(lease.holder) : h("span.muted", {}, NOTHING),
     term: lease.term || NOTHING,
-    age: isLive && lease.since_ms ? since(lease.since_ms) : NOTHING,
+    age: !isLive ? lastSeen(lease, liveAt) : lease.since_ms ? since(lease.since_ms) : NOTHING,
     waiting: isLive && lease.waiting.length ? h("span", { title: lease.waiting.join("\n") }, lease.waiting.length) : NOTHING,
     duration,
     ...(lease.parts && { holder: owners(lease.parts), term: NOTHING, age: NOTHING }),
   };
   return Object.entries(contents).map(([kind, content]) => h(`div.${kind}`, { role: "gridcell" }, content));
+}
+
+/** Returns the age of a holder that is not current: by a node's word, or else since this page was last current. */
+function lastSeen({ holder, seen_ms }, liveAt) {
+  if (!holder) return NOTHING;
+  const atMs = seen_ms === 0 ? liveAt : seen_ms;
+  return atMs ? `${since(atMs)} ago` : "unknown";
 }
 
 /** Returns the name of one of several owners, which share a cell. */
@@ -208,20 +244,22 @@ function stateOfJobs(jobs) {
   return h("span", { title: text }, badge(jobs.failed ? "bad" : "warn", text));
 }
 
-function stateOfSet({ parts, is_paused }) {
-  const { shards, held, has_more } = parts;
-  if (is_paused) return badge("quiet", "Paused");
+function stateOfSet({ parts, mode }) {
+  const { shards, held, has_more, stall } = parts;
+  if (mode) return badge("quiet", MODES[mode]);
+  if (stall) return badge("warn", STALLS[stall]);
   if (held === null) return badge("quiet", shards ? plural(shards, "shard") : "Keys");
   if (shards) return badge(lacksOwners(parts) ? "warn" : "good", `${held}/${shards} owned`);
   return badge("good", has_more ? `${count(held)}+ keys` : `${plural(held, "key")} held`);
 }
 
 function stateOf(lease) {
-  const isBetweenRuns = lease.jobs && !(lease.holder || lease.parts?.held || lease.is_paused || lease.is_in_lock_delay);
+  const isBetweenRuns = lease.jobs && !(lease.holder || lease.parts?.held || lease.mode || lease.is_in_lock_delay);
   if (isBetweenRuns || hasFailedJobs(lease)) return stateOfJobs(lease.jobs);
   if (lease.parts) return stateOfSet(lease);
-  if (lease.holder) return lease.is_paused ? badge("good", "Held, paused") : badge("good", "Held");
-  if (lease.is_paused) return badge("quiet", "Paused");
+  if (lease.is_disconnected) return badge("warn", "Held, no session");
+  if (lease.holder) return badge("good", lease.mode ? `Held, ${MODES[lease.mode].toLowerCase()}` : "Held");
+  if (lease.mode) return badge("quiet", MODES[lease.mode]);
   if (lease.is_in_lock_delay) return badge("warn", "Lock delay");
   return badge("warn", lease.term ? "Vacant" : "Never held");
 }

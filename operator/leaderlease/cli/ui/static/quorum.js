@@ -26,7 +26,7 @@ export function drawQuorum(element, { state, phase }) {
     tiles(state.health, answering),
     h("div", {}, isCurrent && state.health.warnings.map((warning) => h("p.banner.warn", {}, sentence(warning)))),
     members(nodes, answering),
-    h("div.pair", {}, roundTrips(nodes, answering), change(state, answering, isCurrent)));
+    h("div.pair", {}, roundTrips(answering), change(state, answering, isCurrent)));
 }
 
 function card(title, remark, ...content) {
@@ -68,8 +68,11 @@ function members(nodes, answering) {
   return card("Members", clusters.length > 0 && `Cluster ${clusters.join(", ")}`, table("Members", columns, rows));
 }
 
-function roundTrips(nodes, answering) {
-  const targets = nodes.filter((node) => answering.some(({ figures }) => node.figures || node.member in figures.peers));
+function roundTrips(answering) {
+  const named = answering.flatMap(({ name, member, figures }) =>
+    [[member, name], ...Object.entries(figures.peers).map(([uuid, peer]) => [uuid, peer.name])]);
+  const targets = [...new Map(named)].map(([member, name]) => ({ member, name }))
+    .sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   const cell = (peer) => {
     if (!peer) return h("td.number.muted", {}, NOTHING);
     return peer.is_reachable ? h("td.number", {}, latency(peer.round_trip_ms)) : h("td.number.bad", {}, "unreachable");

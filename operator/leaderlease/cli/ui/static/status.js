@@ -24,7 +24,7 @@ export function drawStatus(store, { showsQuorum }) {
 
   const message = phase === "offline" ? OFFLINE : title && state.message;
   const isShown = message && (showsQuorum || phase === "offline");
-  const lastLive = showsQuorum && store.liveAt ? ` The holders were last current at ${clock(store.liveAt)}.` : "";
+  const lastLive = showsQuorum && store.liveAt ? ` This page was last current at ${clock(store.liveAt)}.` : "";
   patch(document.getElementById("banner"),
     isShown && h(`div.banner.${tone === "bad" ? "bad" : "warn"}`, {},
       h("p", {}, h("strong", {}, title), lastLive),

@@ -4,8 +4,8 @@ import { Poll } from "./poll.js";
 
 const PERIOD_MS = 500;
 // The server leaves these values out.
-const DEFAULTS = { holder: "", term: 0, since_ms: 0, duration_ms: 0, is_paused: false, is_in_lock_delay: false,
-  parts: null, jobs: null, waiting: [] };
+const DEFAULTS = { holder: "", term: 0, since_ms: 0, duration_ms: 0, mode: "", is_in_lock_delay: false,
+  parts: null, jobs: null, waiting: [], is_disconnected: false, seen_ms: 0 };
 
 export class Store {
   #poll;
@@ -49,7 +49,7 @@ export class Store {
     for (const name of removed) this.leases.delete(name);
     for (const row of rows) this.#put(row);
     if (is_first || rows.length || removed.length) this.version += 1;
-    if (state.phase === "live" && !has_more) this.liveAt = Date.now();
+    if (!has_more) this.liveAt = state.current_at_ms;
     this.#cursor = cursor;
     // Until the last batch has arrived, some of the rows are missing or old.
     const isLoading = has_more && (is_first || this.state.phase !== "live");
@@ -62,7 +62,8 @@ export class Store {
     // A leader from before the name became a set continues, and must stay in sight.
     if (lease.holder) lease.parts = null;
     const owners = lease.parts?.owners.map(([name]) => name) ?? [];
-    lease.text = [lease.name, lease.holder, ...owners, ...lease.waiting].join("\n").toLowerCase();
+    lease.keys = [...new Set([...lease.parts?.job_keys ?? [], ...lease.parts?.keys.map(({ key }) => key) ?? []])];
+    lease.text = [lease.name, lease.holder, ...owners, ...lease.waiting, ...lease.keys].join("\n").toLowerCase();
     const known = this.leases.get(lease.name);
     if (known) {
       Object.assign(known, lease);

@@ -14,6 +14,7 @@ import msgspec
 
 from leaderlease.base.log_fields import about
 from leaderlease.base.parsing.names import split_part
+from leaderlease.node.engine.core.relayed_text import plain_name
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.node.engine.views.last_renewal import SETTLE_MS, UNSEEN, Absence, LastRenewal, timer_start_ms
 from leaderlease.node.engine.views.watches import Watch as Watch
@@ -23,9 +24,13 @@ from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.register import RELEASED, Register, expiry, lease_name
 from leaderlease.paxos.sorted_names import SortedNames
 from leaderlease.wire.session import Transition
+from leaderlease.wire.session.queries import LastHeld
 
 HISTORY_MAX: Final = 16
 """Number of transitions stored per lease. A watcher that requests older transitions receives a ``resync`` event."""
+
+UNNOTICED_MS: Final = 3_000
+"""For how long a node can lack a majority before it notices, because its peers are frozen or cut off."""
 
 HAS_RELEASED: Final = frozenset({"released", "transferred"})
 """The kinds of transition in which a holder gives up its lease voluntarily."""
@@ -194,6 +199,26 @@ class ChosenValues:
         # A copy, because a client's question must not change what this node reports later.
         last_renewal = self._add_renewal(copy(view.last_renewal or LastRenewal()), view, register)
         return self._now_ms() - last_renewal.renewed_ms if self._has_seen_last_renewal(last_renewal) else None
+
+    def last_held(self, name: str, register: Register | None) -> LastHeld | None:
+        """Return who held a lease when this node lost its majority. The outage may have ended that term since.
+
+        The local register does not tell, because its latest value may never have been chosen.
+        """
+        view = self.views.get(name)
+        if view is None or (holder := view.holder if view.value is None else view.value.holder) is None:
+            return None
+        duration_ms = register.value.duration_ms if register is not None and register.value is not None else 0
+        lasted_ms = (duration_ms or 0) if view.ended == "expired" else 0
+        if view.ended and (not view.history or view.ended_at_ms + lasted_ms < self.absence.left_ms - UNNOTICED_MS):
+            return None
+        signs = copy(view.last_renewal or LastRenewal())
+        seen_ms = (signs if register is None else self._add_renewal(signs, view, register)).renewed_ms
+        if view.ended and view.history and view.history[-1].is_on_time:
+            seen_ms = view.ended_at_ms
+        elif duration_ms is None and not view.is_unconfirmed:
+            seen_ms = self.absence.left_ms
+        return LastHeld(plain_name(holder.name), view.term, None if seen_ms == UNSEEN else self._now_ms() - seen_ms)
 
     def is_behind(self, view: View) -> bool:
         """Return whether a view has not been confirmed since this node was last without a majority."""

@@ -1,0 +1,69 @@
+"""What the nodes know about a holder beside its lease: who led before an outage, and whether a holder is connected.
+
+Neither says whether the holder works. One without a session may be cut off, and one with a session may hang.
+"""
+
+import asyncio
+from collections.abc import Iterable
+from itertools import batched
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from leaderlease.base.parsing.times import format_rounded
+from leaderlease.paxos.lease import Holder
+from leaderlease.wire.session import LeaseInfo
+from leaderlease.wire.session.queries import LastHeld
+
+if TYPE_CHECKING:
+    from leaderlease.client.sdk import Client
+
+LOCKS_MAX: Final = 1_000
+LOCKS_AT_ONCE_MAX: Final = 50
+"""Maximum number of permanent locks in a list whose sessions are read: in all, and concurrently."""
+
+
+async def with_sessions(client: Client, listed: list[LeaseInfo]) -> list[LeaseInfo]:
+    """Add to a list whether the holders of its permanent locks have a session. A lock that cannot be read stays."""
+    from leaderlease.client.queries import read_with_session
+
+    locks = [info for info in listed if info.holder is not None and info.duration_ms is None and not info.last_held]
+    read: dict[tuple[str, int], LeaseInfo] = {}
+    for batch in batched(locks[:LOCKS_MAX], LOCKS_AT_ONCE_MAX, strict=False):
+        answers = await asyncio.gather(*(read_with_session(client, one.name) for one in batch), return_exceptions=True)
+        read |= {(one.name, one.term): one for one in answers if isinstance(one, LeaseInfo)}
+        if any(isinstance(one, BaseException) for one in answers):
+            break  # Each further batch could take a whole timeout.
+    return [
+        replace(info, is_connected=found.is_connected, disconnected_ms=found.disconnected_ms)
+        if (found := read.get((info.name, info.term))) is not None
+        else info
+        for info in listed
+    ]
+
+
+def without_session(holder: str, disconnected_ms: int | None) -> str:
+    """Return the clause for the holder of a permanent lock that no node serves."""
+    if disconnected_ms is None:
+        return f"no node that answers has a session of {holder}"
+    return f"no node has had a session of {holder} for {format_rounded(disconnected_ms)}"
+
+
+def latest(known: Iterable[LastHeld | None]) -> LastHeld | None:
+    """Return the most recent of the holders that several nodes without a majority remember."""
+    return max(
+        filter(None, known), key=lambda one: (one.term, one.age_ms is not None, -(one.age_ms or 0)), default=None
+    )
+
+
+def as_last_known(info: LeaseInfo) -> LeaseInfo:
+    """Return a lease that a node without a majority has listed, as if its last known holder still had it."""
+    if (last := info.last_held) is None:
+        return info
+    return replace(info, holder=Holder(last.holder, "", ""), term=last.term, remaining_ms=None, acquired_at_ms=0)
+
+
+def last_known(last: LastHeld) -> str:
+    """Return the clause that names the holder before an outage."""
+    seen = "at an unknown time" if last.age_ms is None else f"{format_rounded(last.age_ms)} ago"
+    return f"the last known holder is {last.holder}, term {last.term}, last seen {seen}"
