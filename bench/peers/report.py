@@ -1,4 +1,4 @@
-"""Medians, spread and ratios of what was measured, as Markdown for docs/performance.md."""
+"""Medians, spread and ratios of what was measured, as Markdown for docs/performance.md and bench/README.md."""
 
 import statistics
 from collections.abc import Mapping, Sequence

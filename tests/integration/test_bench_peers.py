@@ -140,6 +140,7 @@ def test_chart_tells_failed_and_unmeasured_from_zero() -> None:
 
 def test_chart_and_tables_of_the_manual_agree() -> None:
     page = (ROOT / "docs" / "performance.md").read_text()
+    tables = page + (ROOT / "bench" / "README.md").read_text()
     svg = (ROOT / "docs" / "peers.svg").read_text()
     empty = Results(machine=MACHINE, runs=3, scale=1, systems=list(SYSTEMS), profiles=list(PROFILES))
     assert "](peers.svg)" in page
@@ -148,7 +149,7 @@ def test_chart_and_tables_of_the_manual_agree() -> None:
     assert bars
     assert bars.keys() == bars_of(chart.svg(empty)).keys()
     for (profile, row, system), bar in bars.items():
-        table = page.partition(f"### {profile}\n")[2].partition("\n#")[0]
+        table = tables.partition(f"### {profile}\n")[2].partition("\n#")[0]
         cells = cells_of(table, row.rpartition(" (")[0])
         assert texts_of(bar)[1] == cells[list(SYSTEMS).index(system)], (profile, row, system)
 
