@@ -13,8 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from integration.docs.test_hosts import ALL, CERTIFICATES, PAGE, Hosts, hosts
-from support.documented import printed
+from integration.docs.test_hosts import ALL, CERTIFICATES, DECLARE, PAGE, Hosts, hosts
 from support.durations import LONG_LEASE, SHORT_LEASE
 from support.manual import DOCS, ROOT, block
 from support.sidecars import Sidecar
@@ -36,7 +35,7 @@ def start_quorum(hosts: Hosts, settings: str) -> None:
     hosts.run(CERTIFICATES)
     hosts.start(settings, *ALL)
     hosts.wait_for("3 of 3 nodes work together")
-    hosts.run(f"{printed(PAGE, 'leaderlease declare')} --duration {LONG_LEASE}")
+    hosts.run(f"{DECLARE} --duration {LONG_LEASE}")
 
 
 def with_certificates(hosts: Hosts) -> dict[str, str]:
@@ -109,7 +108,7 @@ def test_equal_pods_of_two_clusters_have_one_leader_also_after_the_loss_of_a_sit
 @pytest.mark.slow
 def test_other_cluster_leads_after_the_loss_of_the_site_with_the_leader(hosts: Hosts, start_pod: StartPod) -> None:
     variables = with_certificates(hosts)
-    hosts.run(f"{printed(PAGE, 'leaderlease declare')} --duration {SHORT_LEASE}")
+    hosts.run(f"{DECLARE} --duration {SHORT_LEASE}")
     east = start_pod("east", variables)
     first = east.until_leader()["term"]
     west = start_pod("west", variables)

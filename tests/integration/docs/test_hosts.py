@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from support.documented import printed, shown, type_in
-from support.manual import DOCS, ROOT, block, blocks, transcript
+from support.manual import DOCS, ROOT, block, blocks
 from support.prerequisites import require
 from support.program import Program, free_ports
 from support.prometheus import Prometheus
@@ -21,6 +21,7 @@ PAGE = "hosts.md"
 ALL = (0, 1, 2)
 BOOTSTRAP = "bootstrap = true\n"
 CERTIFICATES = "".join(blocks(PAGE, "sh", "openssl"))
+DECLARE = printed(PAGE, "declare shop/billing")
 BUSY_MACHINE = {"FsyncSlow", "DiskStalled", "PeerRoundTripSlow"}
 """Alerts that are right if the machine of the test is slow."""
 
@@ -150,7 +151,7 @@ def test_documented_quorum_recovers_from_one_and_then_two_lost_disks(hosts: Host
     hosts.run(CERTIFICATES)
     hosts.start(first, *ALL)
     hosts.wait_for(healthy)
-    hosts.run(printed(PAGE, "leaderlease declare"))
+    hosts.run(DECLARE)
     hosts.run(printed("cli.md", "declarations -o yaml"))
 
     hosts.lose_disks(2)
@@ -207,8 +208,8 @@ def test_recipes_of_run_work_against_this_quorum_with_only_their_own_variables(h
 @pytest.mark.slow
 def test_documented_drill_shows_what_the_page_says_and_a_bug_report_has_no_nonce(hosts: Hosts) -> None:
     """``test_documented_prometheus_names_each_fault_of_the_nodes_and_misses_no_operator`` has the drill's alerts."""
-    drill, healthy = "production.md", "3 of 3 nodes work together"
-    declare, alice_command, bob_command, get = block(drill, "sh", "leaderlease run").splitlines()
+    healthy = "3 of 3 nodes work together"
+    declare, alice_command, bob_command, get = block(PAGE, "sh", "leaderlease run").splitlines()
     first = block(PAGE, "toml", "[peers]")
     hosts.run(CERTIFICATES)
     hosts.start(first, *ALL)
@@ -226,8 +227,8 @@ def test_documented_drill_shows_what_the_page_says_and_a_bug_report_has_no_nonce
             until("bob leads", lambda: leader() == ["bob", "2"])
 
             hosts.nodes[2].stop()
-            ((status, (line,)),) = transcript(drill)
-            hosts.wait_for(line, status)
+            (degraded,) = re.findall(r"`leaderlease status` must say `(.*?)`", (DOCS / PAGE).read_text())
+            hosts.wait_for(degraded)
             report = shown("troubleshooting.md", "leaderlease version").replace("shop/billing", "shop/drill")
             hosts.run(report.partition("journalctl")[0])
             (nonce,) = re.findall(r'"nonce": "(\w+)"', hosts.run(f"{get} -o json"))
@@ -238,4 +239,4 @@ def test_documented_drill_shows_what_the_page_says_and_a_bug_report_has_no_nonce
             hosts.start(first.replace(BOOTSTRAP, ""), 2)
             hosts.wait_for(healthy)
             assert leader() == ["bob", "2"]
-    hosts.run(printed(drill, "leaderlease withdraw"))
+    hosts.run(printed(PAGE, "leaderlease withdraw"))
