@@ -4,6 +4,7 @@ import inspect
 import pkgutil
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -16,12 +17,15 @@ CHAPTERS: Final = ("connect", "Client", "Lease", "elect", "Jobs", "Run", "once_p
 """The names with a chapter of their own. The others are results, errors, or types of arguments."""
 CONSTRUCTED: Final = ("Jobs", "Elector")
 """The classes whose constructors are shown. The SDK creates the instances of the others."""
+COMMON_ARGUMENTS: Final = ("name", "identity", "duration", "successor", "endpoints")
+"""The usual description of each of these is printed once, and left out at the calls that have it."""
+COMMON_ERROR: Final = "An argument is invalid."
+"""The description of a ``ConfigError`` that the calls leave out, because ``COMMON`` states it."""
 SIGNATURE_CHARS_MAX: Final = 80
 HEAD: Final = """\
 # SDK reference
 
-This page lists every public name of the Python package. The [SDK guide](sdk.md) and [its details](sdk-details.md) \
-have examples.
+The [SDK guide](sdk.md) and [its details](sdk-details.md) have examples.
 
 ## What is public
 
@@ -35,7 +39,13 @@ have examples.
 The [promise to programs](upgrade.md#compatibility) covers all of this. **Everything else is internal**, and can \
 change in any release: every other module, such as `leaderlease.client`, and every name that begins with one underscore.
 
-This page shows the async API. [`leaderlease.blocking`](#blocking) has the same calls without `async` and `await`.
+This page shows the async API, and [how `leaderlease.blocking` differs](#blocking).
+"""
+COMMON: Final = """\
+## Common arguments
+
+An invalid argument raises [`ConfigError`](#configerror). These arguments have the same meaning \
+in every call that does not describe them:
 """
 BLOCKING: Final = """\
 ## Blocking
@@ -43,7 +53,8 @@ BLOCKING: Final = """\
 `leaderlease.blocking` is for programs without an event loop. Its `connect`, `Client`, `Lease` and `elect` take the \
 arguments above. Use `with` and `for` instead of `async with` and `async for`, and plain functions as callbacks. The \
 events of a lease are `threading.Event` objects, and any thread may use the client. The results, the errors, \
-`Jobs`, `once_per` and `Elector` are the same in both modules.
+`Jobs`, `once_per` and `Elector` are the same in both modules. Passing an async client or lease to a blocking \
+function, or the reverse, raises `ConfigError`.
 
 The following calls have further differences.
 """
@@ -92,7 +103,8 @@ def with_types(package: griffe.Module, roots: dict[str, griffe.Object]) -> dict[
 
 
 def type_text(annotation: griffe.Expr | str | None) -> str:
-    return re.sub(r"\b(wire|sdk|builtins)\.", "", str(annotation))
+    """Return a type without its modules, and without that of the ``...`` that stands for an omitted argument."""
+    return re.sub(r"\b(wire|sdk|builtins)\.| \| EllipsisType", "", str(annotation))
 
 
 def signature(function: griffe.Function, name: str) -> str:
@@ -106,6 +118,7 @@ def signature(function: griffe.Function, name: str) -> str:
         if parameter.name != "self":
             stars = "**" if parameter.kind is griffe.ParameterKind.var_keyword else ""
             value = parameter.default if callable(default) else repr(default).replace("'", '"')
+            value = "..." if default is ... else value
             parts.append(f"{stars}{parameter.name}: {type_text(parameter.annotation)}")
             parts[-1] += "" if default is inspect.Parameter.empty else f" = {value}"
     start = f"{'async ' if 'async' in function.labels else ''}def {name}("
@@ -120,6 +133,30 @@ def sections(item: griffe.Object) -> list[griffe.DocstringSection]:
     return item.docstring.parse("google", warnings=False) if item.docstring else []
 
 
+def rows_of(item: griffe.Object, kind: griffe.DocstringSectionKind) -> list[tuple[str, str]]:
+    """Return the name and the description of each argument, or of each error, in a docstring."""
+    listed = [one for section in sections(item) if section.kind is kind for one in section.value]
+    return [(str(one.annotation) if kind is SECTION.raises else one.name, one.description) for one in listed]
+
+
+def common_arguments(names: dict[str, griffe.Object]) -> list[tuple[str, str]]:
+    """Return each of ``COMMON_ARGUMENTS`` with its most frequent description."""
+    items = [*names.values(), *(member for item in names.values() for member in members(item).values())]
+    counts = Counter(row for item in items for row in rows_of(item, SECTION.parameters))
+    return [max((row for row in counts if row[0] == name), key=counts.get) for name in COMMON_ARGUMENTS]
+
+
+def sentences(text: str) -> list[str]:
+    return re.split(r"(?<=\.) ", " ".join(text.split()))
+
+
+def without_repeats(text: str, twin: griffe.Object) -> str:
+    """Remove the sentences that the docstring of ``twin`` has too."""
+    known = sentences(twin.docstring.value)
+    paragraphs = (" ".join(one for one in sentences(part) if one not in known) for part in text.split("\n\n"))
+    return "\n\n".join(filter(None, paragraphs))
+
+
 def anchor(title: str) -> str:
     return title.lower().replace(".", "")
 
@@ -128,6 +165,7 @@ class Page:
     """Turns the documented objects into blocks of Markdown that link to each other."""
 
     def __init__(self, names: dict[str, griffe.Object]) -> None:
+        self._common = common_arguments(names)
         self._links = {name: anchor(name) for name in names}
         for name, item in names.items():
             for inner, member in members(item).items() if item.is_class else ():
@@ -158,19 +196,32 @@ class Page:
         text = re.sub(rf"{references}|\b(?P<error>(?:[A-Z][a-z]+){{2,}})\b", convert, text)
         return re.sub(r"(?m)^(Returns|Raises):", r"**\1:**", text)
 
-    def docstring(self, item: griffe.Object, title: str) -> Iterator[str]:
+    def arguments(self, rows: list[tuple[str, str]], title: str) -> str:
+        cells = [(f"`{name}`", self.prose(text, title)) for name, text in rows]
+        return table("Argument | Meaning", cells) if len(cells) > 1 else ": ".join(cells[0])
+
+    def common(self) -> list[str]:
+        return [COMMON.strip(), self.arguments(self._common, "")]
+
+    def errors(self, rows: list[tuple[str, str]], title: str) -> str:
+        cells = [(self.link(name), self.prose(text, title)) for name, text in rows]
+        return table("Raises | When", cells) if len(cells) > 1 else f"**Raises** {': '.join(cells[0])}"
+
+    def docstring(self, item: griffe.Object, title: str, twin: griffe.Object | None = None) -> Iterator[str]:
+        """Yield the blocks of a docstring, without what all calls have in common, or the async ``twin`` says."""
+        known = [*self._common, ("ConfigError", COMMON_ERROR)]
+        if twin is not None:
+            known += [*rows_of(twin, SECTION.parameters), *rows_of(twin, SECTION.raises)]
         for section in sections(item):
             if section.kind is SECTION.text:
-                yield self.prose(section.value, title)
-            elif section.kind is SECTION.parameters and (item.is_function or item.name in CONSTRUCTED):
-                yield table(
-                    "Argument | Meaning",
-                    [(f"`{one.name}`", self.prose(one.description, title)) for one in section.value],
-                )
-            elif section.kind is SECTION.raises:
-                rows = [(self.link(str(one.annotation)), self.prose(one.description, title)) for one in section.value]
-                yield table("Raises | When", rows)
-            elif section.kind not in (SECTION.parameters, SECTION.attributes):
+                yield self.prose(section.value if twin is None else without_repeats(section.value, twin), title)
+            elif section.kind in (SECTION.parameters, SECTION.raises):
+                rows = [row for row in rows_of(item, section.kind) if row not in known]
+                if rows and section.kind is SECTION.raises:
+                    yield self.errors(rows, title)
+                elif rows and (item.is_function or item.name in CONSTRUCTED):
+                    yield self.arguments(rows, title)
+            elif section.kind is not SECTION.attributes:
                 raise ValueError(f"{item.path}: cannot render the section {section.kind.value!r} of the docstring")
 
     def attributes(self, owner: griffe.Object) -> Iterator[str]:
@@ -222,14 +273,16 @@ def is_error(item: griffe.Object) -> bool:
     return item.is_class and issubclass(pkgutil.resolve_name(item.path), Exception)
 
 
-def differences(names: dict[str, griffe.Object], blocking: dict[str, griffe.Object]) -> dict[str, griffe.Object]:
-    """Return the blocking calls whose docstrings have more than a summary, and are not those of the async calls."""
+def differences(
+    names: dict[str, griffe.Object], blocking: dict[str, griffe.Object]
+) -> dict[str, tuple[griffe.Object, griffe.Object]]:
+    """Return the blocking calls whose docstrings have more than a summary and differ, each with its async twin."""
     pairs = {name: (item, names[name]) for name, item in blocking.items() if item.is_function}
     for name in ("Client", "Lease"):
         twins = members(names[name])
         pairs |= {f"{name}.{inner}": (member, twins[inner]) for inner, member in members(blocking[name]).items()}
     return {
-        f"blocking.{title}": item
+        f"blocking.{title}": (item, twin)
         for title, (item, twin) in pairs.items()
         if "\n" in item.docstring.value and item.docstring.value != twin.docstring.value
     }
@@ -248,17 +301,18 @@ def render() -> str:
     results = [item for item in others if item not in errors and item not in arguments]
 
     blocks = [HEAD.format(names=", ".join(page.link(name) for name in sorted(public, key=str.lower))).strip()]
+    blocks += page.common()
     for name in CHAPTERS:
         blocks += page.entry(names[name], name, 2)
     blocks.append(BLOCKING.strip())
-    for title, item in differences(names, exports(package["blocking"])).items():
-        blocks += page.entry(item, title, 3)
+    for title, (item, twin) in differences(names, exports(package["blocking"])).items():
+        blocks += [f"### {title}", *page.docstring(item, title, twin)]
     for title, item in for_tests.items():
         blocks += page.entry(item, title, 2)
     for heading, items in {"Results": results, "Errors": errors, "Types of arguments": arguments}.items():
         blocks.append(f"## {heading}")
         blocks += (block for item in items for block in page.entry(item, item.name, 3))
-    return "\n\n".join(blocks) + "\n"
+    return "\n\n".join(filter(None, blocks)) + "\n"
 
 
 if __name__ == "__main__":

@@ -39,7 +39,7 @@ class Holder(msgspec.Struct, frozen=True, array_like=True, gc=False):
     Attributes:
         name: The holder's identity, which need not be unique.
         pod_uid: The Kubernetes pod UID, or an empty string.
-        nonce: 32 random hexadecimal digits, generated once per campaign. Holders are compared only by nonce.
+        nonce: 32 random hexadecimal digits that the candidate has chosen. Holders are compared only by nonce.
     """
 
     name: str

@@ -92,8 +92,7 @@ class Elector:
     def close(self) -> None:
         """Start no new job, wait for the running ones, and release the lease. This also happens at a normal exit.
 
-        The release also waits for the time that ``Lease.check`` has allowed. If that would delay an exit by more than
-        8 s, the lease expires instead. At an exit, the Electors of a process release their leases at the same time.
+        The release also waits for the time that ``Lease.check`` has allowed.
 
         If you call it from a job, or from an event loop in which a job is running, it cannot wait, so it returns before
         the release. In async code, use ``await asyncio.to_thread(elector.close)``.
