@@ -1,4 +1,4 @@
-"""The CronJob of docs/schedulers.md, with the set of that page."""
+"""A CronJob that calls ``leaderlease run`` itself, with the options and the set of docs/schedulers.md."""
 
 import time
 from pathlib import Path
@@ -14,6 +14,28 @@ from support.manual import block
 pytestmark = pytest.mark.slow
 
 PAGE = "schedulers.md"
+CRONJOB = """
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: backup}
+spec:
+  schedule: "30 2 * * *"
+  timeZone: Europe/Berlin
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      template:
+        metadata:
+          labels: {leaderlease.dev/inject: jobs}
+          annotations: {leaderlease.dev/sidecar: "false"}
+        spec:
+          restartPolicy: Never
+          containers:
+            - name: backup
+              image: backup
+              command: [leaderlease, run, --lease, ./jobs/backup, --once, --wait, 10m, --, /usr/local/bin/backup]
+"""
 BACKUP = """
 echo "$LEASE_NAME began" >>/journal/log
 mkdir /journal/tried && exit 3
@@ -25,7 +47,7 @@ echo "$LEASE_NAME succeeded" >>/journal/log
 def test_retry_completes_the_job_of_a_tick_after_a_failure(space: str, tmp_path: Path) -> None:
     work = Work(space, tmp_path / "work")
     jobs, _ = yaml.safe_load_all(block(PAGE, "yaml", "kind: LeaderLease"))
-    cronjob = yaml.safe_load(block(PAGE, "yaml", "kind: CronJob"))
+    cronjob = yaml.safe_load(CRONJOB)
     for body in (jobs, cronjob):
         body["metadata"]["namespace"] = space
     pod = cronjob["spec"]["jobTemplate"]["spec"]["template"]["spec"]
