@@ -1101,7 +1101,7 @@ spec:
             - {name: LEADERLEASE_POD_SELECTOR, value: "leaderlease.dev/inject"}
             - {name: LEADERLEASE_LISTEN_HTTP, value: "*:7403"}
             - {name: LEADERLEASE_RESYNC, value: "300"}
-            - {name: LEADERLEASE_COMPACT_THRESHOLD, value: "0"}
+            - {name: LEADERLEASE_COMPACT_THRESHOLD, value: "100000"}
             - {name: LEADERLEASE_AUDIENCE, value: "leaderlease"}
             - {name: LEADERLEASE_TLS_CERT, value: /etc/leaderlease/tls/tls.crt}
             - {name: LEADERLEASE_TLS_KEY, value: /etc/leaderlease/tls/tls.key}

@@ -198,7 +198,7 @@ operator:
   # -- Seconds after which the operator checks all objects again.
   resyncSeconds: 300
   # -- Compact the quorum when this many leases have no holder and all nodes are healthy, at most every 10 minutes. 0 disables it. A compaction pauses renewals briefly, so leases as short as 1 s can be lost.
-  compactThreshold: 0
+  compactThreshold: 100000
   # -- Annotations of the Deployment.
   deploymentAnnotations: {}
   # -- Number of old ReplicaSets to keep. Default: that of Kubernetes.

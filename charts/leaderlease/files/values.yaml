@@ -117,7 +117,7 @@ operator:
   watchNamespaces: []
   podSelector: leaderlease.dev/inject
   resyncSeconds: 300
-  compactThreshold: 0
+  compactThreshold: 100000
   deploymentAnnotations: {}
   revisionHistoryLimit: null
   terminationGracePeriodSeconds: 15
