@@ -436,11 +436,11 @@ def _disconnected(facts: Facts, lease: LeaseFacts, holder: Leader, *, is_gone: b
         f"{without_session(holder.name, lease.disconnected_ms)}{gone}. "
         "It may have stopped, or be cut off and still work"
     )
-    revoke = f"`{commands.revoke(facts, lease.term)}`"
+    where = "in the container of a node" if facts.is_kubectl else "as an administrator"
     advice = (
-        f"First check on its host that {holder.name} and everything that it started have stopped, or stop them. "
-        f"Only then run {revoke}{' in the container of a node' if facts.is_kubectl else ''}. If it still works, two "
-        "processes then work at once. See `leaderlease help permanent-locks`"
+        f"If you revoke the lock while {holder.name} works, two processes work at once. So first check on its host "
+        f"that it and everything that it started have stopped, or stop them. Only then run, {where}, "
+        f"`{commands.revoke(facts, lease.term)}`"
     )
     return Cause(causes.HELD, message, advice)
 

@@ -148,14 +148,14 @@ def test_permanent_lock_shows_whether_its_holder_has_a_session_and_the_steps_fre
         page.goto(f"{ui.url}#/leases/{NAME}")
         expect(row_of(page, NAME).locator(".good")).to_have_text("Held")
         expect(page.locator(".verdict.good")).to_contain_text("a node has its session")
-        expect(row_of(page, NAME).locator(".permanent")).to_be_visible()
+        expect(row_of(page, NAME).locator(".permanent")).to_be_in_viewport(ratio=1)
 
         alice.kill()
         expect(row_of(page, NAME).locator(".warn")).to_have_text("Held, no session")
         expect(page.locator(".verdict.warn .reason")).to_have_text("Held, no session")
         since = re.compile(r"no node has had a session of alice for \d+s")
         expect(page.locator(".message")).to_contain_text(since)
-        expect(page.locator(".advice")).to_contain_text("two processes then work at once")
+        expect(page.locator(".advice")).to_contain_text("two processes work at once")
         expect(page.locator("#lease").get_by_role("button", name="Copy")).to_have_count(0)
         assert_accessible(page)
         revoke = page.locator(".advice code").first.inner_text()
@@ -169,7 +169,7 @@ def test_permanent_lock_shows_whether_its_holder_has_a_session_and_the_steps_fre
         assert (ran.code, "held, no session" in ran.out, bool(since.search(ran.err))) == (0, True, True), ran
     answer = json.loads(site.read(f"why {NAME} -o json").out)
     assert (answer["reason"], answer["holder"]["name"], answer["is_connected"]) == ("Held", "alice", False)
-    assert (answer["command"], "leads" in answer["message"]) == ("", False)
+    assert (answer["command"], "leads" in str(answer)) == ("", False)
 
     assert revoke.startswith(f"leaderlease release {NAME} --revoke --term 1 ")
     as_administrator = revoke.partition(" --tls-ca")[0] + f" {site.admin}"

@@ -127,10 +127,11 @@ function shards(lease, isLive) {
 
 function candidates(explanation, isCurrent) {
   if (!explanation.candidates.length) return null;
+  const tones = explanation.is_connected === false ? { ...TONES, Held: "warn" } : TONES;
   const rows = explanation.candidates.map(({ name, reason, message }) =>
     h("tr", {},
       h("th.identity", { scope: "row" }, h("bdi", {}, name)),
-      h("td", {}, isCurrent ? badge(TONES[reason] ?? "warn", reason) : badge("quiet", "Unknown")),
+      h("td", {}, isCurrent ? badge(tones[reason] ?? "warn", reason) : badge("quiet", "Unknown")),
       h("td.wraps.muted", {}, isCurrent && message)));
   return [h("h3", {}, "Candidates"), table("Candidates", ["Candidate", "State", "Details"], rows)];
 }
