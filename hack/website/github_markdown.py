@@ -17,7 +17,7 @@ from markdown.blockparser import BlockParser
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.exceptions import PluginError
 from pygments.formatters import HtmlFormatter
-from pygments.lexers import TextLexer, get_lexer_by_name
+from pygments.lexers import TextLexer, get_lexer_by_alias
 from pygments.util import ClassNotFound
 
 
@@ -48,7 +48,7 @@ def _highlight(page: Element) -> None:
     for block in page.findall(".//pre[code]"):
         code = block[0]
         try:
-            lexer = get_lexer_by_name(code.get("class", "").removeprefix("language-"))
+            lexer = get_lexer_by_alias(code.get("class", "").removeprefix("language-"))
         except ClassNotFound:
             lexer = TextLexer()
         colored = pygments.highlight(code.text or "", lexer, HtmlFormatter(nowrap=True))
