@@ -46,7 +46,7 @@ def not_running(view: View) -> Verdict:
 
 
 def waiting_for_holder(view: View, lease: LeaseRecord) -> Verdict:
-    """Return the verdict for step 1 of L22."""
+    """Return the verdict while the seal waits for the holder of the Kubernetes Lease (L22, step 1)."""
     return Verdict(
         SealReason.WAITING_FOR_HOLDER,
         f"the API server elects: {lease.holder[:QUOTE_CHARS_MAX]!r} holds Lease {view.replaces}; the operator seals it "
@@ -69,13 +69,16 @@ def too_short(view: View, *, duration_ms: int, asked_s: int, least_s: int | None
 
 
 def sealing(view: View) -> Verdict:
-    """Return the verdict for steps 2 to 5 of L22."""
+    """Return the verdict while the operator seals the Lease and opens the declaration (L22, steps 2 to 5)."""
     message = f"nobody elects for a moment: the operator seals Lease {view.replaces}, and then the quorum elects"
     return Verdict(SealReason.SEALING, message)
 
 
 def unsealing(view: View, refusal: Verdict | None = None) -> Verdict:
-    """Return the verdict for steps 2 to 4 of L23. ``refusal`` is their cause, if pods with the endpoint still exist."""
+    """Return the verdict while the operator closes the declaration and removes the seal (L23, steps 2 to 4).
+
+    ``refusal`` is the cause of these steps, if pods with the endpoint still exist.
+    """
     cause = "" if refusal is None else f"; the seal cannot stay, for the reason {refusal.reason}"
     return Verdict(
         SealReason.UNSEALING,

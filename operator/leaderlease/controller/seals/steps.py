@@ -221,7 +221,7 @@ def _while_unsealed(state: State, lease: LeaseRecord, view: View) -> State:
 
 
 def _may_begin(lease: LeaseRecord, view: View) -> bool:
-    """Step 1 of L22."""
+    """Return whether the Lease may be sealed: nobody may still lead by it when the quorum elects (L22, step 1)."""
     if view.endpoints is EndpointState.NOT_RUNNING:
         return lease.quiet_s >= (lease.duration_s if lease.holder else 0) + ABANDONED_S
     return view.endpoints is EndpointState.RUNNING and lease.is_free
@@ -239,7 +239,7 @@ def _report_unsealed(state: State, is_enforced: bool, view: View) -> State:
     return _rest(POLL_S, (too_short or condition_texts.waiting_for_holder(view, lease)) if lease.holder else None)
 
 
-# --- In (L22), and restoring a seal (L24) --------------------------------------------------------------------
+# --- In: the quorum begins to elect (L22); restoring a seal (L24) --------------------------------------------
 
 
 def _begin_in(state: State, is_enforced: bool, view: View) -> State:
@@ -295,7 +295,7 @@ def _finish_in(state: State, _: Declared | LeaseRecord, view: View) -> State:
     return _rest(verdict=condition_texts.quorum_elects(view))
 
 
-# --- Out (L23) -----------------------------------------------------------------------------------------------
+# --- Out: the API server elects again (L23) ------------------------------------------------------------------
 
 
 def _begin_out(state: State, has_endpoint: bool, view: View) -> State:

@@ -243,7 +243,7 @@ def _renew(state: State, claim: Claim, request: int, write: Write, context: Cont
         claim.granted_ms, asked_s, settings
     )
     if refusal is not None:
-        # The duration is fixed for the term. If this write counted for L6, the term would never end.
+        # The duration is fixed for the term. If this write counted as a sign of life, it would never end (L6).
         return state, (Answer(request, refusal),)
     state = replace(state, claim=replace(claim, heard_ms=context.now_ms, is_inherited=False))
     refusal = _check_version(claim, write)
