@@ -73,12 +73,15 @@ def _obstacle(seen: Observed, member: Member) -> _Obstacle | None:
         has_exited = revision.reason == Failure.EXITED
         what = "exited before it was ready" if has_exited else f"was not ready after {limit}"
         then = ", then delete its failed pod" if pod.workload.startswith("statefulset/") else ""
+        # Only a transfer from another revision repeats the trial.
+        is_leading = holder is not None and holder.standby is not None and holder.standby.revision == revision.name
+        repeat = f". To repeat the trial, run `kubectl leaderlease transfer {seen.name} --to {pod.name}`"
         return _Obstacle(
             Reason.REVISION_FAILED,
             f"revision {revision.name} has failed its trial: as the leader, the program in {revision.pod} {what}",
             f"Read `{kubectl} logs {revision.pod}{' --previous' if has_exited else ''}`. Roll back, or correct the "
-            f"pod template{'' if has_exited else ' (a slow program needs a startupProbe)'}{then}. To repeat the "
-            f"trial, run `kubectl leaderlease transfer {seen.name} --to {pod.name}`",
+            f"pod template{'' if has_exited else ' (a slow program needs a startupProbe)'}{then}"
+            f"{'' if is_leading else repeat}",
         )
     if revision.verdict == Verdict.ON_TRIAL:
         return _Obstacle(

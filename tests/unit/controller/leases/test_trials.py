@@ -137,6 +137,20 @@ def test_failed_leader_keeps_the_lease_without_a_proven_pod_and_can_still_prove_
     assert (world.ask(), set(world.codes().values())) == (None, {"ready"})
 
 
+@pytest.mark.parametrize("leader", ["new-0", "new-1"])
+def test_transfer_is_advised_only_while_no_pod_of_the_failed_revision_leads(leader: str) -> None:
+    """Only a transfer from another revision repeats the trial."""
+    world = Rollout.settled("old-0")
+    world.start("new-0", "new-1")
+    world.elect(leader)
+    assert [world.ask(), world.ask(TRIAL_S)] == [None, "old-0"]
+    assert world.condition().reason == "RevisionFailed"
+    assert "transfer" not in world.condition().message
+    world.elect("old-0")
+    world.ask()
+    names(world.condition().message, "transfer shop/billing --to new-1")
+
+
 def test_pods_with_only_the_marker_hand_over_for_a_trial_and_get_the_lease_back() -> None:
     world = Rollout()
     world.start("old-0", standby=None, is_ready=True)
