@@ -57,7 +57,12 @@ class Rollout:
         for name in names:
             self.now_ms += 1_000
             now = timestamp(self.now_ms)
-            fields = {"standby": Standby(name.rpartition("-")[0], now), "workload": "deployment/billing", **changes}
+            fields = {
+                "standby": Standby(name.rpartition("-")[0]),
+                "created": now,
+                "workload": "deployment/billing",
+                **changes,
+            }
             usual = {"is_singleton": True, "is_ready": False, "running_since": now, "injected": frozenset({"billing"})}
             self.pods[name] = pod(name, **(usual | fields))
 

@@ -22,7 +22,7 @@ from leaderlease.controller.kube.lease_status import RevisionStatus
 from leaderlease.controller.kube.resource import ANNOTATION_ACCEPT, ANNOTATION_STANDBY, LABEL_ROLE, LABEL_SINGLETON
 from leaderlease.controller.leases.facts import NEXT
 from leaderlease.controller.leases.observed import Observed
-from leaderlease.controller.leases.trials import Failure, Member, Trials, Verdict, judge
+from leaderlease.controller.leases.trials import Failure, Member, Trials, Verdict, is_last_of_revision, judge
 from leaderlease.conventions.singleton import STANDBY_READY
 
 PRECEDENCE: Final = (
@@ -112,10 +112,13 @@ def standby_condition(seen: Observed, trials: Trials) -> Condition | None:
     if not seen.is_quorum_available:
         return seen.status.kept(ConditionType.SINGLETON_NOT_READY)
     leaders = trials.leader.revision if trials.leader is not None else None
+    holder = seen.holder_pod
 
     def is_worth_reporting(member: Member, reason: Reason) -> bool:
         if reason == Reason.SERVICE_SELECTS_STANDBY:
             # A single replica is fine, also while a rollout or an eviction replaces it.
+            if holder is not None and holder.is_singleton and holder.standby is None:
+                return not is_last_of_revision(seen, holder)  # It has only the marker, and will not step down.
             is_second = member.revision == leaders or member.standby.code == STANDBY_READY
             return is_second and leaders is not None and member is not trials.leader
         has_started = member.pod.running_since or member.pod.last_exit

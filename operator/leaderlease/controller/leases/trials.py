@@ -6,7 +6,7 @@ A standby has not run the program, so it would be ready even in a broken release
 - The holder is asked to step down for the youngest pod of an untried revision. Only a younger one interrupts a trial.
 - The revision has ``Failed`` if its program exits, or is not ready in time. The lease then returns to a proven pod.
 - A rollback needs no trial. But if a Service keeps its pod unready, the rollout waits until that pod leads. So a
-  holder that is the last of its revision steps down for it.
+  holder that is the last of its revision steps down for it, even if that holder has only the marker.
 - A term that ends in any other way gives no verdict. The next trial waits, because the kubelet reports an exit late.
 - A transfer to a failed pod repeats the trial. An election does not, so the lease returns as soon as it can.
 - ``status.revisions`` keeps the verdicts, and the start of a trial on the operator's own clock. The lease returns only
@@ -99,7 +99,7 @@ def judge(seen: Observed) -> Trials:
     pods = [(pod, pod.standby) for pod in seen.pods if pod.standby is not None and not pod.is_over]
     if not pods or not seen.is_quorum_available:
         return Trials(list(stored.values()))
-    pods.sort(key=lambda one: (one[1].created, one[0].name), reverse=True)
+    pods.sort(key=lambda one: (one[0].created, one[0].name), reverse=True)
     groups: dict[tuple[str, str], list[Pod]] = {}
     for pod, standby in pods:
         groups.setdefault((pod.workload, standby.revision), []).append(pod)
@@ -200,7 +200,7 @@ def next_move(seen: Observed, silent: Collection[str]) -> Move:
     for one in trials.members:
         if one.revision.verdict != Verdict.UNTRIED or not is_able(one.pod):
             continue
-        if own is not None and is_on_trial and one.standby.created <= own.standby.created:
+        if own is not None and is_on_trial and one.pod.created <= holder.created:
             continue
         if one.revision.since and (rest_s := PAUSE_S - _age_s(seen, one.revision)) > 0:
             pauses.append(rest_s)
@@ -208,26 +208,33 @@ def next_move(seen: Observed, silent: Collection[str]) -> Move:
             pauses.append(CHECK_S)
         else:
             return Move(one.pod.name, f"is not of the untried revision {one.revision.name}")
-    proven, reason = _proven_successors(seen, trials)
+    proven, reason = _proven_successors(seen, trials, holder)
     proven = list(filter(is_able, proven))
     if waiting := [pod for pod in proven if pod.name not in silent]:
         return Move(max(waiting, key=lambda pod: pod.is_ready).name, reason)
     return Move(pause_s=CHECK_S if proven else min(pauses, default=None))
 
 
-def _proven_successors(seen: Observed, trials: Trials) -> tuple[list[Pod], str]:
+def _proven_successors(seen: Observed, trials: Trials, holder: Pod) -> tuple[list[Pod], str]:
     """Return the pods that need no trial and should lead in the holder's place, with the reason."""
     own = trials.leader
-    if own is None:
-        return [], ""
-    if own.revision.verdict == Verdict.FAILED and own.revision in (seen.status.revisions or ()):
+    if own is not None and own.revision.verdict == Verdict.FAILED and own.revision in (seen.status.revisions or ()):
         unproven = {one.pod.name for one in trials.members if one.revision.verdict != Verdict.PROVEN}
         return [pod for pod in seen.pods if pod.is_singleton and pod.name not in unproven], "has failed its trial"
-    others = [one for one in trials.members if one is not own]
-    if own.revision.verdict != Verdict.PROVEN or any(one.revision == own.revision for one in others):
+    if (own is not None and own.revision.verdict != Verdict.PROVEN) or not is_last_of_revision(seen, holder):
         return [], ""
-    younger = (one for one in others if one.standby.created > own.standby.created)
+    younger = (one for one in trials.members if one.pod.created > holder.created)
     return [one.pod for one in younger if one.standby.code == STANDBY_SELECTED], "is being replaced by a rollback"
+
+
+def is_last_of_revision(seen: Observed, singleton: Pod) -> bool:
+    """Return whether no other pod of a revision remains. A workload's pods with only the marker count as a revision."""
+
+    def revision(pod: Pod) -> tuple[str, str]:
+        return pod.workload, pod.standby.revision if pod.standby else ""
+
+    remaining = (pod for pod in seen.pods if pod.is_singleton and not (pod.is_terminating or pod.is_over))
+    return all(pod.uid == singleton.uid or revision(pod) != revision(singleton) for pod in remaining)
 
 
 def _leads(seen: Observed, pod: Pod) -> bool:

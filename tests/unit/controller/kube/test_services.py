@@ -130,6 +130,12 @@ def test_revision_and_accepted_services_come_from_the_pod(pod: Any, expected: St
     assert pod_of(pod).standby == expected
 
 
+def test_singleton_has_its_time_of_creation() -> None:
+    pod = body()
+    pod["metadata"]["creationTimestamp"] = "2027-01-01T00:00:00Z"
+    assert pod_of(pod).created == "2027-01-01T00:00:00Z"
+
+
 @pytest.mark.parametrize(("text", "seconds"), [("90", 90), ("", TRIAL_S), ("-1", TRIAL_S), ("9" * 5_000, TRIAL_S)])
 def test_edited_time_of_a_trial_has_the_default(text: str, seconds: int) -> None:
     pod = body()

@@ -65,6 +65,33 @@ def test_rollback_behind_a_service_hands_over_if_one_replica_is_left(replicas: i
     assert world.ask() is None
 
 
+def behind_a_service_with_the_marker(replicas: int) -> Rollout:
+    """Return a lease whose proven pod was replaced by pods with only the marker."""
+    world = behind_a_service("old-0")
+    world.start(*(f"marked-{number}" for number in range(replicas)), standby=None, is_ready=True)
+    world.elect("marked-0", "Released")
+    world.change("old-0", is_ready=False)
+    assert world.ask() is None  # The rollout is about to delete the older pod.
+    del world.pods["old-0"]
+    return world
+
+
+def test_rollback_behind_a_service_hands_over_from_a_pod_with_only_the_marker() -> None:
+    world = behind_a_service_with_the_marker(1)
+    world.start("old-1")
+    assert (world.ask(), world.codes(), world.reasons("Warning")) == ("old-1", {"old-1": WITHHELD}, [])
+    world.elect("old-1")
+    assert world.ask() is None
+
+
+def test_rollback_from_several_pods_with_only_the_marker_reports_the_service() -> None:
+    world = behind_a_service_with_the_marker(2)
+    world.start("old-1")
+    assert (world.ask(), world.condition().reason) == (None, WITHHELD)
+    world.change("marked-1", is_terminating=True)
+    assert (world.ask(), world.condition().status) == ("old-1", "True")
+
+
 def test_lease_returns_to_a_pod_that_a_service_keeps_unready() -> None:
     world = behind_a_service("old-0")
     world.start("new-0")

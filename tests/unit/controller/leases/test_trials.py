@@ -110,7 +110,7 @@ def test_program_that_is_never_ready_fails_when_its_time_is_over() -> None:
 
 def test_slow_starter_has_the_time_of_its_probes() -> None:
     world = Rollout.settled("old-0")
-    world.start("new-0", standby=Standby("new", "2027", trial_s=TRIAL_S + 300))
+    world.start("new-0", standby=Standby("new", trial_s=TRIAL_S + 300))
     world.elect("new-0")
     assert [world.ask(), world.ask(TRIAL_S + 299), world.ask(1)] == [None, None, "old-0"]
 
@@ -193,7 +193,7 @@ def test_exit_while_no_operator_runs_counts() -> None:
 def test_pod_with_the_name_of_a_former_leader_is_tried_at_once() -> None:
     world = Rollout.settled("old-1", "old-0")
     world.elect("old-0", "Released")
-    world.start("old-1", uid="another", standby=Standby("new", "2027"))
+    world.start("old-1", uid="another", standby=Standby("new"))
     assert world.ask() == "old-1"
 
 
