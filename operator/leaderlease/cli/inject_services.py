@@ -7,11 +7,10 @@ from typing import Final
 
 from leaderlease.base.manifest.documents import Json, Path
 from leaderlease.base.manifest.workloads import mappings, value_at
-from leaderlease.base.parsing.values import split_list
 from leaderlease.cli.inject_input import Found, Input
 from leaderlease.controller.injection.error_fields import annotation_path
 from leaderlease.controller.kube.index import Index
-from leaderlease.controller.kube.pods import is_batch
+from leaderlease.controller.kube.pods import accepted_by, is_batch
 from leaderlease.controller.kube.resource import ANNOTATION_ACCEPT, LABEL_ROLE
 from leaderlease.controller.kube.services import is_headless, selector_without_role
 from leaderlease.controller.kube.specs import Selector
@@ -61,7 +60,7 @@ class Services:
         is_test = found.item.kind == "Pod" and value_at(pod, annotation_path(ANNOTATION_HOOK)) is not None
         if is_test or is_batch(pod["spec"]) or not found.is_applied or not isinstance(labels, dict):
             return
-        accepted = set(split_list(value_at(pod, annotation_path(ANNOTATION_ACCEPT)) or "") if is_singleton else ())
+        accepted = {f"service/{name}" for name in accepted_by(pod).services} if is_singleton else set()
         if found.item.kind == "StatefulSet" and (governing := value_at(found.item.body, ("spec", "serviceName"))):
             accepted.add(f"headless/{governing}")
         labels = {key: value for key, value in labels.items() if isinstance(value, str)}

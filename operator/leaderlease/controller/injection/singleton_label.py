@@ -12,11 +12,12 @@ import msgspec
 
 from leaderlease.base.manifest.workloads import BadField, list_at, replaced, value_at
 from leaderlease.base.parsing.names import LABEL_FORM, is_label
-from leaderlease.base.parsing.values import refuse, split_list
+from leaderlease.base.parsing.values import refuse
 from leaderlease.controller.injection.error_fields import annotation_path, container_path, located
 from leaderlease.controller.injection.singleton import check_markers, refuse_container
 from leaderlease.controller.kube.pods import (
     MESH_PROXIES,
+    accepted_by,
     containers_of,
     is_batch,
     is_windows,
@@ -36,8 +37,6 @@ from leaderlease.controller.kube.resource import (
 from leaderlease.conventions.singleton import MARKER
 
 LABEL_PATH: Final = ("metadata", "labels", LABEL_SINGLETON)
-ACCEPTABLE: Final = ("claim", "service")
-"""What the annotation ``accept`` can name."""
 VARIABLE_ONCE: Final = "LEADERLEASE_ONCE"
 FIXED_VARIABLES: Final = ("LEADERLEASE_LEASE", "LEADERLEASE_IDENTITY")
 """The operator finds the pod for a trial by the label's lease and by the pod's name."""
@@ -101,12 +100,9 @@ def _lease(labels: Json) -> str:
 
 
 def _check_accept(pod: Json) -> None:
-    path = annotation_path(ANNOTATION_ACCEPT)
-    for entry in split_list(value_at(pod, path) or ""):
-        kind, _, name = entry.partition("/")
-        if kind not in ACCEPTABLE or not is_label(name):
-            with located(path):
-                refuse(f"annotation {ANNOTATION_ACCEPT}", entry, "claim/NAME or service/NAME, separated by commas")
+    if invalid := accepted_by(pod).invalid:
+        with located(annotation_path(ANNOTATION_ACCEPT)):
+            refuse(f"annotation {ANNOTATION_ACCEPT}", invalid[0], "claim/NAME or service/NAME, separated by commas")
 
 
 def _check_state(pod: Json) -> None:

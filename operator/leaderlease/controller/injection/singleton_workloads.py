@@ -10,10 +10,9 @@ from typing import Final
 
 from leaderlease.base.manifest.documents import Path
 from leaderlease.base.manifest.workloads import TEMPLATES, BadField, list_at, value_at
-from leaderlease.base.parsing.values import split_list
 from leaderlease.controller.injection.error_fields import annotation_path, container_path
 from leaderlease.controller.injection.singleton_label import LABEL_PATH, has_label, translate
-from leaderlease.controller.kube.pods import is_batch, pod_of, singleton_container
+from leaderlease.controller.kube.pods import accepted_by, is_batch, pod_of, singleton_container
 from leaderlease.controller.kube.resource import ANNOTATION_ACCEPT, LABEL_INJECT, LABEL_SINGLETON, Json, controllers_of
 from leaderlease.errors import ConfigError
 
@@ -77,9 +76,9 @@ def _check_claims(template: Json, claims: Iterable[Json]) -> None:
     except BadField:
         return  # Injection reports it.
     used = {value_at(one, ("name",)) for key in ("volumeMounts", "volumeDevices") for one in list_at(program, (key,))}
-    accepted = split_list(value_at(template, annotation_path(ANNOTATION_ACCEPT)) or "")
+    accepted = accepted_by(template).claims
     for index, claim in enumerate(claims):
-        if (name := value_at(claim, ("metadata", "name"))) in used and f"claim/{name}" not in accepted:
+        if (name := value_at(claim, ("metadata", "name"))) in used and name not in accepted:
             raise BadField(
                 ("spec", "volumeClaimTemplates", index),
                 f"each pod has its own volume {name!r}, so a new leader would not have the data; use one shared "
