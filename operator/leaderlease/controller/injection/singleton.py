@@ -9,7 +9,7 @@ from typing import Final, NoReturn
 
 from leaderlease.base.manifest.workloads import BadField, list_at, value_at
 from leaderlease.controller.injection.error_fields import container_path
-from leaderlease.controller.injection.singleton_probes import KINDS, wrap_probes
+from leaderlease.controller.injection.singleton_probes import KINDS, probe_number, startup_s, wrap_probes
 from leaderlease.controller.injection.sizing import MIB, quantity
 from leaderlease.controller.kube.pods import (
     PROBE_PERIOD_S,
@@ -123,16 +123,11 @@ def trial_s(spec: Json) -> int:
     """Return how long a pod may lead without being ready. Call this before :func:`add_wrapper` replaces its probes."""
 
     def needs_s(container: Json) -> int:
-        def number(kind: str, key: str, default: int) -> int:
-            found = value_at(container, (kind, key))
-            return found if isinstance(found, int) and found > 0 else default
-
-        delay_s = max(number(kind, "initialDelaySeconds", 0) for kind in KINDS)
-        tries = number("startupProbe", "failureThreshold", 3) if container.get("startupProbe") else 0
-        startup_s = tries * number("startupProbe", "periodSeconds", PROBE_PERIOD_S)
-        period_s = number("readinessProbe", "periodSeconds", PROBE_PERIOD_S)
+        delay_s = max(probe_number(container, kind, "initialDelaySeconds", 0) for kind in KINDS)
+        period_s = probe_number(container, "readinessProbe", "periodSeconds", PROBE_PERIOD_S)
+        successes = probe_number(container, "readinessProbe", "successThreshold", 1)
         # A rare probe gets two chances.
-        return delay_s + startup_s + max(TRIAL_S, 2 * period_s * number("readinessProbe", "successThreshold", 1))
+        return delay_s + startup_s(container) + max(TRIAL_S, 2 * period_s * successes)
 
     return max(map(needs_s, spec["containers"]))
 

@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from leaderlease.base.manifest.workloads import value_at
 from leaderlease.controller.kube.pods import PROBE_PERIOD_S
 from leaderlease.controller.kube.resource import Json
 from leaderlease.conventions import singleton
@@ -68,6 +69,18 @@ class _Lifecycle(msgspec.Struct, rename="camel"):
     stop_signal: str | None = None
 
 
+def probe_number(container: Json, kind: str, key: str, default: int) -> int:
+    """Return a number of a probe, or ``default`` if it is not a positive one."""
+    found = value_at(container, (kind, key))
+    return found if isinstance(found, int) and found > 0 else default
+
+
+def startup_s(container: Json) -> int:
+    """Return how long a container's startup probe may fail after its initial delay, or 0 if it has none."""
+    tries = probe_number(container, "startupProbe", "failureThreshold", 3) if container.get("startupProbe") else 0
+    return tries * probe_number(container, "startupProbe", "periodSeconds", PROBE_PERIOD_S)
+
+
 def wrap_probes(container: Json, *, needs_readiness: bool, verdict_file: str = "") -> None:
     """Replace the probes and the hook of a container, in place.
 
@@ -86,11 +99,11 @@ def wrap_probes(container: Json, *, needs_readiness: bool, verdict_file: str = "
     liveness = _delayed(probes["livenessProbe"], checks["livenessProbe"]) if "livenessProbe" in probes else once
     readiness = checks.get("readinessProbe", once)
     pace = container.get("livenessProbe") or {}
+    tries_s = startup_s(container)
     original = container.pop("startupProbe", None)
     if startup := probes.get("startupProbe"):
-        tries = (startup.failure_threshold or 3) * (startup.period_seconds or PROBE_PERIOD_S)
         first = _delayed(startup, once)
-        liveness = _both(first, liveness, excused_s=(startup.initial_delay_seconds or 0) + tries)
+        liveness = _both(first, liveness, excused_s=(startup.initial_delay_seconds or 0) + tries_s)
         readiness = _both(first, readiness)
         # A startup probe often has a period of 1 s, which would now apply for as long as the pod runs.
         pace = pace or {key: value for key, value in original.items() if key == "terminationGracePeriodSeconds"}
