@@ -58,7 +58,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.6.1</version>
+        <version>3.7.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>
@@ -75,7 +75,7 @@
         <dependency>
           <groupId>com.google.errorprone</groupId>
           <artifactId>error_prone_core</artifactId>
-          <version>2.53.0</version>
+          <version>2.54.0</version>
           <scope>provided</scope>
         </dependency>
         <dependency>
