@@ -10,7 +10,7 @@ import click
 import msgspec
 
 from leaderlease.base.parsing.names import split_part
-from leaderlease.base.parsing.times import format_duration, format_rounded
+from leaderlease.base.parsing.times import format_duration
 from leaderlease.base.parsing.values import plain_line
 from leaderlease.cli import sets, types
 from leaderlease.cli.connection import (
@@ -21,7 +21,7 @@ from leaderlease.cli.connection import (
 from leaderlease.cli.jobs import show_jobs
 from leaderlease.cli.output import NOTHING, Stream, Table, age, clock_time, output_option, show, show_table
 from leaderlease.diagnosis.explanation import JobListing
-from leaderlease.diagnosis.holders import last_known, with_sessions, without_session
+from leaderlease.diagnosis.holders import as_of, last_known, with_sessions, without_session
 from leaderlease.diagnosis.jobs import read_jobs
 from leaderlease.diagnosis.sets import NAMED_MAX, kind_of, read_parts
 from leaderlease.diagnosis.stalls import Stall
@@ -134,7 +134,9 @@ def _show_list(connection: Connection, prefix: str, output: str) -> None:
     async def read(client: Client) -> tuple[list[LeaseInfo], dict[str, Spec], JobListing]:
         jobs = _read_jobs(client, prefix, is_shown=output != "name")
         listing, found = await asyncio.gather(jobs, client.list(prefix))
-        return await with_sessions(client, found), await sets.read_declared(client, prefix), listing
+        if output != "name":
+            found = await with_sessions(client, found)
+        return found, await sets.read_declared(client, prefix), listing
 
     found, specs, listing = connection.run(read)
     of_sets = sets.sets_among(specs)
@@ -264,15 +266,14 @@ def _set_row(name: str, spec: Spec) -> tuple[str, ...]:
 
 
 def _with_mode(state: str, spec: Spec | None) -> str:
-    return state if spec is None or spec.mode == ACTIVE else f"{state}, {spec.mode}"
+    return state if spec is None or spec.mode == ACTIVE else f"{state},{spec.mode}"
 
 
 def _row(info: LeaseInfo, spec: Spec | None) -> tuple[str, ...]:
     if (last := info.last_held) is not None:
-        seen = "last known" if last.age_ms is None else f"last seen {format_rounded(last.age_ms)} ago"
-        holder = f"{last.holder} ({seen})"
-        return (info.name, "unknown", holder, str(last.term), format_duration(info.duration_ms), *(NOTHING,) * 3)
-    state = f"{info.state}, no session" if info.is_connected is False else info.state
+        state, holder = "unknown" if info.holder is None else info.state, f"{last.holder} ({as_of(last)})"
+        return (info.name, state, holder, str(last.term), format_duration(info.duration_ms), *(NOTHING,) * 3)
+    state = f"{info.state},NoSession" if info.is_connected is False else info.state
     is_held = info.holder is not None
     remaining = "never ends" if info.duration_ms is None else NOTHING
     if info.remaining_ms is not None:

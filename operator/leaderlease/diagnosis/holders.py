@@ -65,5 +65,9 @@ def as_last_known(info: LeaseInfo) -> LeaseInfo:
 
 def last_known(last: LastHeld) -> str:
     """Return the clause that names the holder before an outage."""
-    seen = "at an unknown time" if last.age_ms is None else f"{format_rounded(last.age_ms)} ago"
-    return f"the last known holder is {last.holder}, term {last.term}, last seen {seen}"
+    return f"the last known holder is {last.holder}, term {last.term}, {as_of(last)}"
+
+
+def as_of(last: LastHeld) -> str:
+    """Return when the lease was last known to be held. The holder of a permanent lock may have been gone by then."""
+    return "as of an unknown time" if last.age_ms is None else f"as of {format_rounded(last.age_ms)} ago"

@@ -80,6 +80,8 @@ class TableFeed:
         self._listed: tuple[Probe, float] | None = None
         self._needs_list = asyncio.Event()
         self._asked_in_outage: set[Client] = set()
+        self._has_slept = True
+        """Whether the table has not been current since ``run`` began. Otherwise it has seen any outage begin."""
 
     @property
     def is_current(self) -> bool:
@@ -109,6 +111,7 @@ class TableFeed:
 
     async def run(self) -> None:
         """Follow one node after another, until cancelled or refused."""
+        self._has_slept = True
         while not self.refusal:
             try:
                 if (source := self._choose()) is not None:
@@ -169,6 +172,7 @@ class TableFeed:
                 witnesses = self._witnesses(status) if self._listed is None else ()
                 own = await self._list(client, status.cluster, witnesses)
                 self._listed = (probe, since_s)
+                self._has_slept = False
                 self.failure = ""
                 took_s = time.monotonic() - began_s
                 await self._list_candidates(own, self._others(status))
@@ -231,10 +235,12 @@ class TableFeed:
             infos[name] = await client.get(name)
         if kept := set(behind[reads_max:]):
             self._needs_list.set()
-        if is_outage:
-            kept |= table.rows.keys() - infos.keys()
-        else:
+        if not is_outage:
             infos |= {info.name: info for info in await with_sessions(client, list(filter(None, infos.values())))}
+        elif not self._has_slept:
+            # A term that the outage has ended is no news, and a node may no longer name its holder.
+            kept |= {name for name, row in table.rows.items() if not _is_news(infos.get(name), row)}
+            sets |= {name: row.parts for name, row in table.rows.items() if row.parts is not None}
         for name in sorted(table.rows.keys() | infos.keys() | specs.keys() | jobs.keys() | sets.keys()):
             known, info, spec = table.rows.get(name), infos.get(name), specs.get(name)
             if known is not None and (name in kept or table.version_of(name) > version):
@@ -344,6 +350,10 @@ def _leader(info: LeaseInfo | Transition) -> str:
 def _progress(info: LeaseInfo | Transition) -> tuple[int, bool]:
     """Return a key that grows when a term begins and when it ends."""
     return info.term, not _leader(info)
+
+
+def _is_news(info: LeaseInfo | None, known: Row) -> bool:
+    return info is not None and (info.last_held is not None or info.term > known.term)
 
 
 def _changed(known: Row, change: Transition) -> Row:

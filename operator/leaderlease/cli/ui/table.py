@@ -74,7 +74,7 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         waiting: The candidates that wait at any node that has answered.
         mode: The declared mode, unless it is ``Active``.
         is_disconnected: Whether no node that answers has a session of the holder of a permanent lock.
-        seen_ms: When the holder was last seen, if a node without a majority has named it. None if it does not know.
+        seen_ms: When a node without a majority last knew the lease to be held. None if it does not know the time.
     """
 
     name: str

@@ -109,10 +109,26 @@ def test_page_that_is_opened_again_in_an_outage_names_the_later_leader(page: Pag
         expect(row_of(page, NAME).locator(".age")).to_have_text(AGE)
 
 
+@pytest.mark.slow
+def test_open_page_keeps_a_holder_that_gives_up_at_frozen_nodes_until_they_return(page: Page, site: Site) -> None:
+    alice = site.lead("alice")
+    with site.ui() as ui:
+        page.goto(f"{ui.url}#/leases/{NAME}")
+        expect(row_of(page, NAME)).to_contain_text("Heldalice")
+        for node in site.quorum.nodes[:2]:
+            node.pause()
+        alice.stop()
+        expect(page.locator(".message")).to_contain_text("last known holder is alice")
+        expect(row_of(page, NAME)).to_contain_text("Unknownalice")
+        for node in site.quorum.nodes[:2]:
+            node.go_on()
+        expect(row_of(page, NAME)).to_contain_text("Vacant–")
+
+
 def test_page_and_commands_that_start_in_an_outage_know_each_node_once_and_the_holder(page: Page, site: Site) -> None:
     site.lead("alice")
     site.lose_majority()
-    last_known = re.compile(r"last known holder is alice, term 1, last seen \d+s ago")
+    last_known = re.compile(r"last known holder is alice, term 1, as of \d+s ago")
     with site.ui() as ui:
         page.goto(f"{ui.url}#/leases/{NAME}")
         expect(row_of(page, NAME).locator(".state")).to_have_text("Unknown")
@@ -134,7 +150,7 @@ def test_page_and_commands_that_start_in_an_outage_know_each_node_once_and_the_h
 
     nodes = json.loads(site.read("status -o json").out)["nodes"]
     assert [(one["name"], one["endpoint"]) for one in nodes] == [(one.name, one.endpoint) for one in site.quorum.nodes]
-    assert re.search(rf"{NAME} +unknown +alice \(last seen \d+s ago\) +1 ", site.read("get --prefix shop/").out)
+    assert re.search(rf"{NAME} +unknown +alice \(as of \d+s ago\) +1 ", site.read("get --prefix shop/").out)
     failed = site.read(f"get {NAME} --timeout 1s")
     assert (failed.code, failed.out) == (75, "")
     assert last_known.search(failed.err)
@@ -166,7 +182,7 @@ def test_permanent_lock_shows_whether_its_holder_has_a_session_and_the_steps_fre
 
     for command in (f"get {NAME}", "get --prefix shop/"):
         ran = site.read(command)
-        assert (ran.code, "held, no session" in ran.out, bool(since.search(ran.err))) == (0, True, True), ran
+        assert (ran.code, "held,NoSession" in ran.out, bool(since.search(ran.err))) == (0, True, True), ran
     answer = json.loads(site.read(f"why {NAME} -o json").out)
     assert (answer["reason"], answer["holder"]["name"], answer["is_connected"]) == ("Held", "alice", False)
     assert (answer["command"], "leads" in str(answer)) == ("", False)

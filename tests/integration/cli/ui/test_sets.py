@@ -136,5 +136,5 @@ def test_row_and_get_name_a_mode_that_admits_no_holder(page: Page, ui: Ui, quoru
     for name in ("mill/used", "mill/unused"):
         expect(row_of(page, name).locator(".state")).to_have_text("Observe only")
     for command in ("get mill/used", "get --prefix mill/"):
-        assert "vacant, ObserveOnly" in succeed(f"leaderlease {command}", quorum.nodes).out
+        assert "vacant,ObserveOnly" in succeed(f"leaderlease {command}", quorum.nodes).out
     assert "ObserveOnly" in type_in("leaderlease get mill/unused", quorum.nodes).err

@@ -183,7 +183,7 @@ export class LeasesView {
 function head(isLive) {
   const holder = isLive ? "Holder" : "Last known holder";
   const titles = {
-    name: "Lease", state: "State", holder, term: "Term", age: isLive ? "For" : "Last seen", waiting: "Waiting",
+    name: "Lease", state: "State", holder, term: "Term", age: isLive ? "For" : "As of", waiting: "Waiting",
     duration: "Duration",
   };
   return Object.entries(titles).map(([kind, title]) => h(`div.${kind}`, { role: "columnheader" }, title));
@@ -197,7 +197,7 @@ function cells(lease, isLive, liveAt) {
     state: isLive ? stateOf(lease) : badge("quiet", "Unknown"),
     holder: lease.holder ? shortened(lease.holder) : h("span.muted", {}, NOTHING),
     term: lease.term || NOTHING,
-    age: !isLive ? lastSeen(lease, liveAt) : lease.since_ms ? since(lease.since_ms) : NOTHING,
+    age: !isLive ? asOf(lease, liveAt) : lease.since_ms ? since(lease.since_ms) : NOTHING,
     waiting: isLive && lease.waiting.length ? h("span", { title: lease.waiting.join("\n") }, lease.waiting.length) : NOTHING,
     duration,
     ...(lease.parts && { holder: owners(lease.parts), term: NOTHING, age: NOTHING }),
@@ -206,7 +206,7 @@ function cells(lease, isLive, liveAt) {
 }
 
 /** Returns the age of a holder that is not current: by a node's word, or else since this page was last current. */
-function lastSeen({ holder, seen_ms }, liveAt) {
+function asOf({ holder, seen_ms }, liveAt) {
   if (!holder) return NOTHING;
   const atMs = seen_ms === 0 ? liveAt : seen_ms;
   return atMs ? `${since(atMs)} ago` : "unknown";
