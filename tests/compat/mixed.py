@@ -8,7 +8,7 @@ from typing import Any
 
 from compat.shell import Shell
 from leaderlease.local.quorum import LocalNode
-from support.processes import Node, Place, Quorum
+from support.processes import Node, Quorum
 from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Code, Release
 
 CLUSTER = "638d2a80-0000-4000-8000-000000000001"
@@ -38,7 +38,7 @@ def mixed_quorum(
         ports: The client port of each member. By default, free ports are chosen.
         settings_of: The release that the settings files must be compatible with.
     """
-    quorum = Quorum(folder, [Place() for _ in versions], options=options, cluster=cluster)
+    quorum = Quorum(folder, len(versions), is_on_hosts=True, options=options, cluster=cluster)
     for node, code in zip(quorum.nodes, versions, strict=True):
         node.code = code
         if settings_of != V0_1_0:

@@ -248,7 +248,9 @@ def built(folder: Path, schedule: Schedule) -> Iterator[Field]:
         clocks = [WallClock(folder / f"clock-{i}", delay_s=1) for i in range(schedule.nodes)]
         for place, clock in zip(network.places, clocks, strict=True):
             place.environment |= clock.environment
-        quorum = Quorum(folder, network.places, network.own, options=("--bootstrap", "--join"))
+        quorum = Quorum(
+            folder, places=network.places, own=network.own, is_on_hosts=True, options=("--bootstrap", "--join")
+        )
         stack.callback(quorum.close)
         for node, disk in zip(quorum.nodes, disks, strict=True):
             node.data = disk / "data"

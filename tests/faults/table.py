@@ -111,5 +111,5 @@ def row_of(request: pytest.FixtureRequest, folder: Path, nodes: int) -> Iterator
     with ExitStack() as stack:
         network = Network(nodes + 1)
         stack.callback(network.close)
-        quorum = Quorum(folder, network.places[:nodes], network.own)
+        quorum = Quorum(folder, places=network.places[:nodes], own=network.own, is_on_hosts=True)
         yield Row(request.node.name.removeprefix("test_"), network, quorum, stack)

@@ -69,7 +69,7 @@ class BadNode:
 @contextlib.contextmanager
 def breakable(folder: Path) -> Iterator[BadNode]:
     """Run three nodes whose connections to each other pass through a relay."""
-    quorum = Quorum(folder)
+    quorum = Quorum(folder, is_on_hosts=True)
     with PeerRelay([node.peer_address for node in quorum.nodes], quorum.nodes[0].name) as relay:
         for node, address in zip(quorum.nodes, relay.endpoints, strict=True):
             node.settings["listen-peer"] = node.peer_address

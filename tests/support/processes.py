@@ -1,7 +1,6 @@
 """Real node and holder processes, on loopback or in one network namespace per machine (``support.network``).
 
-Use ``Quorum`` if a test controls single nodes: their flags, peers, disks, versions or machines. A test that only needs
-a working quorum uses ``leaderlease.local.quorum.LocalQuorum``.
+``Quorum`` is not built on ``LocalQuorum``, which would then need namespaces, versions and settings for tests alone.
 
 - No process or namespace outlives the test, whatever its outcome.
 - Every wait is for a condition and has a timeout. The timeout only stops a test that has already failed.
@@ -20,12 +19,14 @@ import time
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from contextlib import closing, suppress
+from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 from typing import Any, Self
 
 import leaderlease
 from leaderlease.local.ports import free_ports
+from leaderlease.local.quorum import STOP_TIMEOUT_S
 from leaderlease.node.storage.inspect import inspect
 from leaderlease.paxos.register import LEASE
 from support.checkers.belief import check_belief
@@ -273,20 +274,29 @@ class Holder(Process):
 
 @dataclass
 class Quorum:
-    """Real nodes, and the holders that use them. A ``with`` block starts the nodes, and kills every process at its end.
+    """Real nodes, and the holders that use them. A ``with`` block starts the nodes, and ends every process at its end.
 
-    Each node starts from a settings file, as in docs/hosts.md, and admits every client and undeclared leases.
+    Each node starts from a settings file, as in docs/hosts.md, and by default admits every client.
 
     Attributes:
         folder: The directory for data and logs.
-        places: The network location of each of the first members.
+        size: The number of the first members, on loopback.
+        places: The network location of each of the first members, instead of ``size``.
+        is_on_hosts: Whether the nodes guard against a second bootstrap as in production, which delays the first by
+            seconds. They then get ``--bootstrap`` only from ``start``, and a ``with`` block ends with SIGKILL.
+            Otherwise they run as those of ``leaderlease dev``: always with ``--bootstrap``, and they stop cleanly.
+        auto_declare: Whether clients may acquire undeclared leases.
         own: The network location of the test's own client.
         environment: Environment variables for every process.
         options: Command-line flags for every node.
     """
 
     folder: Path
-    places: Sequence[Place] = field(default_factory=lambda: [Place(), Place(), Place()])
+    size: int = 3
+    _: KW_ONLY
+    places: Sequence[Place] = ()
+    is_on_hosts: bool = False
+    auto_declare: bool = True
     own: Place = field(default_factory=Place)
     environment: dict[str, str] = field(default_factory=dict)
     options: tuple[str, ...] = ()
@@ -294,7 +304,8 @@ class Quorum:
 
     def __post_init__(self) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
-        self.nodes = [Node(self.folder / f"node-{i}", place) for i, place in enumerate(self.places)]
+        places = self.places or [Place() for _ in range(self.size)]
+        self.nodes = [Node(self.folder / f"node-{i}", place) for i, place in enumerate(places)]
         self.holders: list[Holder] = []
         for node in self.nodes:
             node.peers = list(self.nodes)
@@ -308,7 +319,9 @@ class Quorum:
         return self
 
     def __exit__(self, *unused: object) -> None:
-        self.close()
+        with closing(self):
+            if not self.is_on_hosts:
+                self.stop()
 
     @property
     def endpoints(self) -> list[str]:
@@ -333,8 +346,8 @@ class Quorum:
             "name": node.name,
             "data": str(node.data),
             "cluster": self.cluster,
-            "auto-declare": True,
-            "auth": "open",
+            "auto-declare": self.auto_declare,
+            **({"auth": "open"} if self.is_on_hosts else {"bootstrap": True, "bootstrap-listen": 0}),
             "listen-client": f"{node.place.host}:{node.client_port}",
             "listen-peer": f"{node.place.host}:{node.peer_port}",
             "listen-http": f"{node.place.host}:{node.http_port}",
@@ -350,6 +363,11 @@ class Quorum:
         variables = {"XDG_STATE_HOME": str(node.state), **self.environment, **node.environment}
         node.launch(self.command(node, *options), variables)
         node.should_run = True
+
+    def launch_all(self) -> None:
+        """Start every node without waiting for it."""
+        for node in self.nodes:
+            self.launch(node)
 
     def start(self, *nodes: Node) -> None:
         """Start the given nodes, or all by default, with ``--bootstrap``, and wait until they are ready."""
@@ -422,6 +440,18 @@ class Quorum:
         history = self.history()
         check_belief(history)
         check_tokens(history)
+
+    def stop(self) -> None:
+        """Stop all nodes at once with SIGTERM, also paused ones, and kill those that do not exit in time."""
+        running = [node for node in self.nodes if node.is_running]
+        for node in running:
+            node.go_on()
+            node.signal(signal.SIGTERM)
+        deadline = time.monotonic() + STOP_TIMEOUT_S
+        for node in running:
+            with suppress(subprocess.TimeoutExpired):
+                node.process.wait(max(0.0, deadline - time.monotonic()))
+            node.kill()
 
     def close(self) -> None:
         """Kill all holders and nodes."""

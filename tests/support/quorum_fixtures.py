@@ -14,7 +14,7 @@ from support.processes import Quorum
 @pytest.fixture
 def own_quorum(tmp_path: Path) -> Iterator[Quorum]:
     """Three nodes on loopback, which the test starts."""
-    yield from _checked(Quorum(tmp_path / "quorum"))
+    yield from _checked(Quorum(tmp_path / "quorum", is_on_hosts=True))
 
 
 @pytest.fixture
@@ -34,7 +34,7 @@ def network() -> Iterator[Network]:
 @pytest.fixture
 def split_quorum(network: Network, tmp_path: Path) -> Iterator[Quorum]:
     """A running node on each machine of ``network``."""
-    with Quorum(tmp_path / "quorum", network.places, network.own) as made:
+    with Quorum(tmp_path / "quorum", places=network.places, own=network.own, is_on_hosts=True) as made:
         yield from _checked(made)
 
 

@@ -11,7 +11,7 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.storage.inspect import inspect
 from leaderlease.testing import Quorum as QuorumOfTests
 from support.messages import BOOTSTRAP_LEFT, DISKS_LOST
-from support.processes import Node, Place, Quorum, succeed
+from support.processes import Node, Quorum, succeed
 from support.refusals import names
 from support.tables import first_in_ci
 from support.waiting import until
@@ -27,7 +27,7 @@ def unwritable(tmp_path: Path) -> Path:
 @pytest.fixture
 def alone(tmp_path: Path) -> Iterator[Quorum]:
     """A quorum of one node, which has not been started."""
-    with closing(Quorum(tmp_path, [Place()])) as quorum:
+    with closing(Quorum(tmp_path, 1, is_on_hosts=True)) as quorum:
         yield quorum
 
 
@@ -50,7 +50,7 @@ def test_f4_forgotten_bootstrap_does_not_start_the_quorum_again_on_an_empty_disk
 
 @pytest.mark.slow
 def test_nodes_of_one_user_share_the_record_through_a_first_start_a_loss_and_a_recovery(tmp_path: Path) -> None:
-    with closing(Quorum(tmp_path)) as quorum:
+    with closing(Quorum(tmp_path, is_on_hosts=True)) as quorum:
         for node in quorum.nodes:
             node.state = tmp_path / "shared"
         quorum.start()

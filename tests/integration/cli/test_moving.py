@@ -18,7 +18,7 @@ from support.certificates import issue_files
 from support.checkers.history import Kind
 from support.commands import Ran
 from support.controller import Listener
-from support.processes import DURATION, Node, Place, Quorum, type_in, wait_connected
+from support.processes import DURATION, Node, Quorum, type_in, wait_connected
 from support.program import Program, free_ports
 from support.relay import Relay
 from support.releases import CURRENT
@@ -37,7 +37,7 @@ def stack() -> Iterator[ExitStack]:
 
 def found(stack: ExitStack, folder: Path, size: int, *, has_tls: bool = False) -> Quorum:
     """Start a quorum. Its options are the TLS flags, which clients accept too. The certificate is for ``localhost``."""
-    quorum = Quorum(folder, [Place() for _ in range(size)])
+    quorum = Quorum(folder, size, is_on_hosts=True)
     if has_tls:
         files = issue_files(trustme.CA(), folder, "localhost")
         quorum.options = tuple(word for flag, path in zip(TLS_FLAGS, files, strict=True) for word in (flag, str(path)))

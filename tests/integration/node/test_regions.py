@@ -48,7 +48,7 @@ class FarRelay(Relay):
 @pytest.fixture
 def regions(tmp_path: Path) -> Iterator[tuple[Quorum, list[str], Path]]:
     """The quorum, the endpoints of a client in the first node's region, and the CA."""
-    quorum = Quorum(tmp_path)
+    quorum = Quorum(tmp_path, is_on_hosts=True)
     files = issue_files(trustme.CA(), tmp_path, "127.0.0.1")
     ca = files[-1]
     with FarRelay([node.peer_address for node in quorum.nodes]) as peers, FarRelay(quorum.endpoints[1:]) as far:

@@ -10,7 +10,7 @@ import trustme
 
 from leaderlease import blocking, testing
 from leaderlease.local.quorum import LocalQuorum
-from support.processes import Place, Quorum
+from support.processes import Quorum
 from support.program import free_ports
 from support.refusals import names
 from support.releases import CURRENT
@@ -40,7 +40,7 @@ class BareSidecar(Sidecar):
 @pytest.fixture(scope="module")
 def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The endpoint of a node that was started as on a host."""
-    with Quorum(tmp_path_factory.mktemp("hosts"), [Place()]) as quorum:
+    with Quorum(tmp_path_factory.mktemp("hosts"), 1, is_on_hosts=True) as quorum:
         with blocking.connect(quorum.endpoints) as client:
             client.declare("shop/queues", shards=2)
         yield quorum.endpoints[0]

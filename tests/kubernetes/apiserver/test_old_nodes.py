@@ -8,7 +8,7 @@ from leaderlease import __version__
 from support.apiserver import ApiServer
 from support.mirror import GROUP
 from support.operators import Replica, condition
-from support.processes import Place, Quorum
+from support.processes import Quorum
 from support.releases import CURRENT, V0_13_0, unpack
 from support.stateful_set import Controller
 from support.waiting import until
@@ -22,7 +22,7 @@ OLD = V0_13_0.reported_version
 def test_operator_is_not_ready_and_touches_no_node_until_a_majority_runs_this_release(
     api: ApiServer, namespace: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
-    quorum = Quorum(tmp_path / "quorum", [Place() for _ in range(3)])
+    quorum = Quorum(tmp_path / "quorum", is_on_hosts=True)
     for node in quorum.nodes:
         node.code = unpack(V0_13_0)
     controller = Controller(api, namespace)
