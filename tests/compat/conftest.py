@@ -6,27 +6,27 @@ from pathlib import Path
 import pytest
 
 from compat.shell import Shell
-from leaderlease.local.quorum import LocalQuorum
 from support.cli_fixtures import no_settings
+from support.processes import Quorum
 
 __all__ = ["no_settings"]
 
 
 @pytest.fixture(scope="session")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """Three nodes that admit undeclared leases. Each test uses its own lease names."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as started:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 3) as started:
         yield started
 
 
 @pytest.fixture(scope="session")
-def endpoints(quorum: LocalQuorum) -> str:
+def endpoints(quorum: Quorum) -> str:
     """The client endpoints of the shared quorum."""
     return ",".join(quorum.endpoints)
 
 
 @pytest.fixture
-def shell(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Shell]:
+def shell(quorum: Quorum, tmp_path: Path) -> Iterator[Shell]:
     """A shell that runs commands against the shared quorum."""
     with Shell(tmp_path, quorum.endpoints) as made:
         yield made

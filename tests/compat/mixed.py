@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 from compat.shell import Shell
-from leaderlease.local.quorum import LocalNode
 from support.processes import Node, Quorum
 from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Code, Release
 
@@ -61,7 +60,7 @@ def restart_as(quorum: Quorum, node: Node, code: Code = CURRENT) -> None:
     quorum.wait_ready()
 
 
-def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode | Node) -> dict[str, Any]:
+def run_client(shell: Shell, program: Path, *, sdk: Code, at: Node) -> dict[str, Any]:
     """Run a program against one node, check that it used the requested SDK, and return its JSON output."""
     ran = shell.python(program, at.endpoint, code=sdk)
     assert ran.code == 0, ran.err

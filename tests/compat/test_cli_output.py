@@ -12,9 +12,9 @@ import yaml
 from compat.promises import PROMISES, Problems
 from compat.shell import Shell, json_lines, until_printed
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.endpoints import declare
+from support.processes import Quorum
 from support.program import Program
 from support.sidecars import ask
 from support.waiting import PATIENCE_S, until
@@ -47,7 +47,7 @@ def test_json_output_of_declare_and_withdraw_is_backward_compatible(shell: Shell
 
 
 def test_backup_of_declarations_from_each_release_can_be_applied(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum:
+    with Quorum(tmp_path, 1) as quorum:
         shell = Shell(tmp_path, quorum.endpoints)
         shell.json("declare", "backup/lock", "--duration", "never", "--identity", "a")
         declare(quorum.endpoints, "backup/sealed", Spec(16_000, replaces="shop/lock"))
@@ -128,7 +128,7 @@ def test_json_output_and_exit_code_of_watch_mode_are_backward_compatible(shell: 
 
 def test_ports_and_json_output_of_the_dev_command_are_backward_compatible(tmp_path: Path) -> None:
     def free_ports_in_a_row() -> int:
-        ports = [node.client_port for node in LocalQuorum(tmp_path, 8).nodes]
+        ports = [node.client_port for node in Quorum(tmp_path, 8).nodes]
         return ports[0] if ports == list(range(ports[0], ports[0] + 24, 3)) else 0
 
     first = until("24 ports in a row are free", free_ports_in_a_row)

@@ -10,19 +10,19 @@ import pytest
 from compat.promises import PROMISES, Problems
 from compat.shell import Shell
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """A separate quorum, because a node with sets has more metrics than ``test_http_node.py`` may record."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as started:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as started:
         yield started
 
 
 @pytest.fixture
-def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+def client(quorum: Quorum) -> Iterator[blocking.Client]:
     with blocking.connect(quorum.endpoints) as connected:
         yield connected
 
@@ -75,7 +75,7 @@ def test_backup_of_sets_from_each_release_restores_their_kind_and_count(
             if (found := restored.declared()) != client.declared("backup/"):
                 yield "declarations --apply", f"restores {found}"
 
-    with LocalQuorum(tmp_path, 1) as empty:
+    with Quorum(tmp_path, 1) as empty:
         PROMISES.check("backups", "sets", backup, losses)
     for item in backup["items"]:
         PROMISES.check_shape(f"cli.declarations {item['name']}", item)

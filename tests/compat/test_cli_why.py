@@ -14,9 +14,9 @@ from leaderlease.cli.why import report
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.explanation import Explanation
 from leaderlease.diagnosis.sidecars import parse_report, report_in_log
-from leaderlease.local.quorum import LocalQuorum
 from support.causes import reason_for
 from support.certificates import issue_files, write
+from support.processes import Quorum
 from support.program import free_ports
 from support.releases import unpack
 from support.sidecars import Sidecar
@@ -77,7 +77,7 @@ def test_sidecar_of_the_latest_release_is_diagnosed(reason: str, tmp_path: Path)
     }.get(reason, ())
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
     with (
-        LocalQuorum(tmp_path / "nodes", 1, options=options) as quorum,
+        Quorum(tmp_path / "nodes", 1, options=options) as quorum,
         Shell(tmp_path, quorum.endpoints) as shell,
     ):
         sidecar = shell.sidecar("a", "--lease", "test/x", "--stale-after", "1s", *flags, code=unpack(LATEST))

@@ -15,9 +15,9 @@ from compat.promises import PROMISES, changed
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.answers import status_response
 from leaderlease.endpoint.messages import Refusal
-from leaderlease.local.quorum import LocalQuorum
 from support.certificates import write
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, lease_path
+from support.processes import Quorum
 from support.program import free_ports
 from support.releases import RELEASES, V0_10_0, Release, unpack
 from support.sidecars import ask
@@ -50,7 +50,7 @@ POD_ROUTES = [
 
 
 @pytest.fixture(scope="module")
-def pair(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, LeaseEndpoint]]:
+def pair(quorum: Quorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, LeaseEndpoint]]:
     """Two endpoints for the Lease ``shop/lock``. The program of the leader is ``alice``."""
     with contextlib.closing(LeaseEndpoints(tmp_path_factory.mktemp("endpoints"), quorum.endpoints)) as endpoints:
         started = {who: endpoints.start(who, "endpoint/web", serve_as="shop/lock") for who in ("leader", "standby")}
@@ -99,7 +99,7 @@ def test_keys_of_the_kubeconfig_are_backward_compatible(pair: dict[str, LeaseEnd
     PROMISES.check_shape("files.kubeconfig", json.loads(pair["leader"].kubeconfig.read_text()))
 
 
-def test_write_gate_refuses_and_reports_a_write_as_in_earlier_releases(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_write_gate_refuses_and_reports_a_write_as_in_earlier_releases(quorum: Quorum, tmp_path: Path) -> None:
     write(tmp_path / "ca.crt", trustme.CA().cert_pem.bytes())
     pods, secrets = "/api/v1/namespaces/shop/pods", "/api/v1/namespaces/shop/secrets"
     with contextlib.closing(LeaseEndpoints(tmp_path, quorum.endpoints)) as endpoints:

@@ -7,7 +7,7 @@ import pytest
 from compat import metrics
 from compat.promises import PROMISES
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.sidecars import ask
 
 ROUTES = [
@@ -29,7 +29,7 @@ ROUTES = [
 
 
 @pytest.fixture(scope="module")
-def port(quorum: LocalQuorum) -> Iterator[int]:
+def port(quorum: Quorum) -> Iterator[int]:
     """The HTTP port of a node that has one released lease, one held lease and one permanent lock."""
     node = quorum.nodes[0]
     with blocking.connect(node.endpoint) as client:
@@ -50,5 +50,5 @@ def test_metric_names_types_and_labels_are_backward_compatible(port: int) -> Non
     PROMISES.check("metrics", "node", metrics.describe(ask(port, "GET", "/metrics").body.decode()), metrics.lost)
 
 
-def test_every_node_is_ready_while_it_serves_clients(quorum: LocalQuorum, port: int) -> None:
+def test_every_node_is_ready_while_it_serves_clients(quorum: Quorum, port: int) -> None:
     assert [ask(node.http_port, "GET", "/readyz").status for node in quorum.nodes] == [200, 200, 200]

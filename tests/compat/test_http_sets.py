@@ -13,8 +13,8 @@ from compat.events import Events
 from compat.promises import PROMISES
 from compat.shell import Shell
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.sidecars import Sidecar, ask
 from support.waiting import until
 
@@ -52,14 +52,14 @@ def start(shell: Shell) -> Sidecar:
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """A separate quorum, because a node with sets has more metrics than ``test_http_node.py`` may record."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as started:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
-def sidecar(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sidecar]:
+def sidecar(quorum: Quorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sidecar]:
     """A sidecar for the tests that move no shard."""
     with Shell(tmp_path_factory.mktemp("sidecar"), quorum.endpoints) as shell:
         yield start(shell)
@@ -88,7 +88,7 @@ def test_key_is_locked_refreshed_and_released_as_in_earlier_releases(sidecar: Si
     assert post(sidecar, "/v1/locks", 200, {"name": "jobs/report-42"})["term"] == 2
 
 
-def test_text_is_locked_and_verified_under_its_stored_name(sidecar: Sidecar, quorum: LocalQuorum) -> None:
+def test_text_is_locked_and_verified_under_its_stored_name(sidecar: Sidecar, quorum: Quorum) -> None:
     stored = "shop/jobs/var_data_a.csv-b1263cd88ca7b8fe71245d776b3bb10bfe9522ff0fa73ffc20fbbc5becaad391"
     lock = post(sidecar, "/v1/locks", 200, {"name": "jobs//var/data/a.csv", "wait": "5s"})
     post(sidecar, "/v1/locks", 423, {"name": stored})
@@ -129,7 +129,7 @@ def test_format_of_the_shards_in_the_leader_file_is_backward_compatible(sidecar:
     PROMISES.check_shape("files.leader.json shards", until("the file has both shards", with_both_shards))
 
 
-def test_metric_names_types_and_labels_are_backward_compatible(sidecar: Sidecar, quorum: LocalQuorum) -> None:
+def test_metric_names_types_and_labels_are_backward_compatible(sidecar: Sidecar, quorum: Quorum) -> None:
     for name, port in (("sidecar", sidecar.port), ("node", quorum.nodes[0].http_port)):
         described = metrics.describe(ask(port, "GET", "/metrics").body.decode())
         of_sets = {metric: one for metric, one in described.items() if re.match(OF_SETS, metric)}
@@ -137,14 +137,14 @@ def test_metric_names_types_and_labels_are_backward_compatible(sidecar: Sidecar,
 
 
 @pytest.mark.parametrize("path", ["/v1/leases/shop/queues/1", "/v1/leases?prefix=shop/queues/"])
-def test_node_reports_the_parts_of_a_set(sidecar: Sidecar, quorum: LocalQuorum, path: str) -> None:
+def test_node_reports_the_parts_of_a_set(sidecar: Sidecar, quorum: Quorum, path: str) -> None:
     reply = ask(quorum.nodes[0].http_port, "GET", path)
     PROMISES.check_reply("http.node with sets", path, reply, 200)
     assert "shop/queues/1" in reply.body.decode()
 
 
 def test_shard_is_drained_and_released_as_in_earlier_releases(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
+    with Quorum(tmp_path, 1) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
         sidecar = start(shell)
         with Events(sidecar.port, "/v1/events?lease=queues") as events, blocking.connect(quorum.endpoints) as client:
             PROMISES.check_shape("http.sidecar state of shards", json.loads(events.next_of("state")["data"]))
@@ -159,10 +159,10 @@ def test_shard_is_drained_and_released_as_in_earlier_releases(tmp_path: Path) ->
 
 @pytest.mark.slow
 def test_without_a_majority_a_release_gets_202_and_a_request_for_a_lock_503(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
+    with Quorum(tmp_path, 1) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
         sidecar = start(shell)
         lock = post(sidecar, "/v1/locks", 200, {"name": "jobs/a"})
-        quorum.kill(quorum.nodes[0])
+        quorum.nodes[0].kill()
         assert post(sidecar, "/v1/locks/ID/release", 202, lock_id=lock["id"])["released"] is False
         assert post(sidecar, "/v1/leases/queues/release", 202, {"shard": 1, "term": 1})["released"] is False
         post(sidecar, "/v1/locks", 503, {"name": "jobs/b"})

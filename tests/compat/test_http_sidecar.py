@@ -13,7 +13,7 @@ from compat import metrics
 from compat.events import Events
 from compat.promises import PROMISES
 from compat.shell import Shell, boottime_ms, is_listening
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import free_ports
 from support.sidecars import Sidecar, ask
 from support.waiting import until
@@ -57,7 +57,7 @@ class Pair(NamedTuple):
 
 
 @contextlib.contextmanager
-def started_pair(quorum: LocalQuorum, folder: Path, namespace: str) -> Iterator[Pair]:
+def started_pair(quorum: Quorum, folder: Path, namespace: str) -> Iterator[Pair]:
     """Start one sidecar configured with flags, and one configured with environment variables as in a pod."""
     with Shell(folder, quorum.endpoints) as shell:
         leader = shell.sidecar(
@@ -86,17 +86,17 @@ def started_pair(quorum: LocalQuorum, folder: Path, namespace: str) -> Iterator[
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """A separate quorum for this module.
 
     The recorded URL paths refer to the lease ``http/web``, which the node HTTP tests also use.
     """
-    with LocalQuorum(tmp_path_factory.mktemp("quorum")) as started:
+    with Quorum(tmp_path_factory.mktemp("quorum")) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
-def pair(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+def pair(quorum: Quorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """A pair of sidecars shared by the read-only tests."""
     with started_pair(quorum, tmp_path_factory.mktemp("pair"), "http") as started:
         yield started
@@ -166,7 +166,7 @@ def test_event_id_lists_every_lease_when_the_stream_is_not_filtered(pair: Pair) 
         assert set(re.split("[=,]", events.next_of("state")["id"])) >= {"web", "more"}
 
 
-def test_transfer_events_are_streamed_and_replayed_after_reconnect(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_transfer_events_are_streamed_and_replayed_after_reconnect(quorum: Quorum, tmp_path: Path) -> None:
     with started_pair(quorum, tmp_path, "transfer") as (leader, standby_port):
         with Events(leader.port, "/v1/events?lease=web") as events:
             assert events.response.status == 200
@@ -204,13 +204,13 @@ def test_request_with_a_term_in_its_body_ends_only_that_term(shell: Shell, actio
 
 
 def test_release_that_no_majority_confirms_gets_202_or_504_for_a_permanent_lock(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
+    with Quorum(tmp_path, 1) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
         shell.json("declare", "alone/lock", "--duration", "never")
         sidecar = shell.sidecar(
             "web-0", "--namespace", "alone", "--lease", "web", "--lease", "lock", "--duration", "1h"
         )
         until("web-0 leads both", lambda: all(sidecar.document(lease)["is_leader"] for lease in ("web", "lock")))
-        quorum.kill(quorum.nodes[0])
+        quorum.nodes[0].kill()
         check_post(sidecar, "/v1/leases/web/release?term=1", 202)
         check_post(sidecar, "/v1/leases/lock/release?term=1", 504)
 

@@ -9,7 +9,7 @@ import pytest
 from compat.jobs import call_jobs
 from compat.mixed import LATEST, mixed_quorum
 from compat.shell import Shell
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.releases import unpack
 from support.ui import Tab, Ui
 
@@ -29,7 +29,7 @@ ROUTES = [
 
 
 @pytest.fixture(scope="module")
-def ui(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ui]:
+def ui(quorum: Quorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ui]:
     with Ui(tmp_path_factory.mktemp("ui"), quorum.endpoints) as started:
         yield started
 

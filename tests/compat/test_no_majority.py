@@ -9,35 +9,35 @@ import leaderlease
 from compat.promises import PROMISES
 from compat.shell import Shell
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalNode, LocalQuorum
+from support.processes import Node, Quorum
 from support.sidecars import ask
 from support.waiting import until
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalNode]:
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     """The only running node of a three-node quorum. It has a record of the lease ``alone/kept``."""
-    with LocalQuorum(tmp_path_factory.mktemp("alone")) as quorum:
+    with Quorum(tmp_path_factory.mktemp("alone")) as quorum:
         last, *others = quorum.nodes
         with blocking.connect(last.endpoint) as client:
             client.acquire("alone/kept", "alice").release()
         for other in others:
-            quorum.kill(other)
+            other.kill()
         until("it is not ready", lambda: ask(last.http_port, "GET", "/readyz").status != 200)
         yield last
 
 
 @pytest.fixture
-def shell(node: LocalNode, tmp_path: Path) -> Iterator[Shell]:
+def shell(node: Node, tmp_path: Path) -> Iterator[Shell]:
     with Shell(tmp_path, [node.endpoint]) as made:
         yield made
 
 
-def test_readyz_returns_503_without_majority(node: LocalNode) -> None:
+def test_readyz_returns_503_without_majority(node: Node) -> None:
     assert ask(node.http_port, "GET", "/readyz").status == 503
 
 
-def test_lease_read_returns_503_without_majority(node: LocalNode) -> None:
+def test_lease_read_returns_503_without_majority(node: Node) -> None:
     reply = ask(node.http_port, "GET", "/v1/leases/alone/kept")
     assert reply.status == 503
     PROMISES.check_shape("http.node 503", reply.json)
@@ -58,7 +58,7 @@ def test_command_exits_with_75_without_majority(shell: Shell, line: str) -> None
     assert ran.code == 75, ran.err
 
 
-async def test_sdk_raises_quorum_unavailable_without_majority(node: LocalNode) -> None:
+async def test_sdk_raises_quorum_unavailable_without_majority(node: Node) -> None:
     async with leaderlease.connect(node.endpoint, timeout=10) as client:
         with pytest.raises(leaderlease.QuorumUnavailable):
             await client.get("alone/kept")

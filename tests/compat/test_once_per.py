@@ -16,8 +16,8 @@ from compat.sdk import fields
 from compat.shell import Shell
 from leaderlease import blocking
 from leaderlease.client.queries import list_jobs
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.sidecars import ask
 
 TICKS = {
@@ -32,9 +32,9 @@ TENANTS = ("acme", 42, -1, uuid.UUID(int=1), "ann@example.org", "a/b", "東京",
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """A separate quorum, because a node with jobs has more metrics than ``test_http_node.py`` records."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as started:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as started:
         with blocking.connect(started.endpoints) as client:
             client.declare("shop/jobs", keys=True, duration=LONG_LEASE)
         yield started
@@ -47,13 +47,13 @@ def noon() -> Iterator[None]:
         yield
 
 
-async def names_of_jobs(quorum: LocalQuorum, prefix: str) -> set[str]:
+async def names_of_jobs(quorum: Quorum, prefix: str) -> set[str]:
     async with leaderlease.connect(quorum.endpoints) as client:
         return {job.name for job in (await list_jobs(client, prefix)).items}
 
 
 @pytest.mark.usefixtures("noon")
-def test_first_call_returns_the_result_of_the_job_and_the_next_returns_none(quorum: LocalQuorum) -> None:
+def test_first_call_returns_the_result_of_the_job_and_the_next_returns_none(quorum: Quorum) -> None:
     @leaderlease.once_per("24h", "shop/jobs/plain", ignore=["word"], endpoints=quorum.endpoints)
     def plain(word: str) -> tuple[str, leaderlease.Run]:
         leaderlease.current_run().check(need=0.5)
@@ -72,7 +72,7 @@ def test_first_call_returns_the_result_of_the_job_and_the_next_returns_none(quor
 
 
 @pytest.mark.usefixtures("noon")
-def test_period_of_a_cron_expression_begins_at_its_latest_tick(quorum: LocalQuorum) -> None:
+def test_period_of_a_cron_expression_begins_at_its_latest_tick(quorum: Quorum) -> None:
     def period() -> int:
         return leaderlease.current_run().period
 
@@ -82,7 +82,7 @@ def test_period_of_a_cron_expression_begins_at_its_latest_tick(quorum: LocalQuor
 
 
 @pytest.mark.usefixtures("noon")
-def test_fields_make_one_job_for_each_value_and_its_stored_name_never_changes(quorum: LocalQuorum) -> None:
+def test_fields_make_one_job_for_each_value_and_its_stored_name_never_changes(quorum: Quorum) -> None:
     @leaderlease.once_per("24h", "shop/tenants/sync-{tenant}", endpoints=quorum.endpoints)
     def sync(tenant: object) -> bool:
         return True
@@ -101,7 +101,7 @@ def test_fields_make_one_job_for_each_value_and_its_stored_name_never_changes(qu
 
 
 @pytest.mark.usefixtures("noon")
-def test_call_after_a_failure_raises_job_failed(quorum: LocalQuorum) -> None:
+def test_call_after_a_failure_raises_job_failed(quorum: Quorum) -> None:
     @leaderlease.once_per("24h", "shop/jobs/failing", endpoints=quorum.endpoints)
     def failing() -> None:
         raise ZeroDivisionError
@@ -160,7 +160,7 @@ def test_list_of_jobs_is_backward_compatible(shell: Shell) -> None:
     assert shell.json("why", "listed/jobs/d", exit_code=77)["reason"] == "JobNotStarted"
 
 
-def test_metrics_of_a_job_are_backward_compatible(shell: Shell, quorum: LocalQuorum) -> None:
+def test_metrics_of_a_job_are_backward_compatible(shell: Shell, quorum: Quorum) -> None:
     call_jobs(shell, "shop/jobs/measured=return")
     scrape = ask(quorum.nodes[0].http_port, "GET", "/metrics").body.decode()
     of_jobs = {name: one for name, one in metrics.describe(scrape).items() if name.startswith("leaderlease_job_")}

@@ -8,7 +8,7 @@ import pytest
 from compat.promises import PROMISES, changed, missing
 from leaderlease import ConnectionFailed, LeaseRefused, blocking
 from leaderlease.errors import CauseCode
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import free_ports
 
 REFUSALS: dict[str, tuple[dict[str, Any], str]] = {
@@ -25,7 +25,7 @@ REFUSALS: dict[str, tuple[dict[str, Any], str]] = {
 @pytest.fixture(scope="module")
 def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[blocking.Client]:
     """A client of a separate quorum, because a node with sets has more metrics than ``test_http_node.py`` records."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum, blocking.connect(quorum.endpoints) as connected:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as quorum, blocking.connect(quorum.endpoints) as connected:
         yield connected
 
 

@@ -13,7 +13,7 @@ import pytest
 from compat.jobs import BERLIN_TICK_S
 from compat.promises import FROZEN, PROMISES, Problems
 from compat.shell import Shell, until_printed
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import Program
 from support.refusals import names
 from support.releases import CURRENT, RELEASES
@@ -29,9 +29,9 @@ KEY_SETS = {"lock_by_key": "shop/jobs", "semaphore": "shop/slots"}
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """A separate quorum, because the programs print their terms."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum")) as started:
+    with Quorum(tmp_path_factory.mktemp("quorum")) as started:
         yield started
 
 

@@ -9,9 +9,8 @@ import pytest
 import leaderlease.blocking
 from leaderlease.base.parsing.times import parse_duration
 from leaderlease.conventions.sidecar import FILE_TERMINATING
-from leaderlease.local.quorum import LocalQuorum
 from support.prerequisites import require
-from support.processes import DURATION, boot_ms
+from support.processes import DURATION, Quorum, boot_ms
 from support.program import Program, free_ports
 from support.sidecars import Sidecars
 from support.waiting import until
@@ -19,7 +18,7 @@ from support.waiting import until
 
 @pytest.mark.slow
 def test_sidecar_keeps_renewing_the_lease_while_file_reads_hang(
-    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
+    sidecars: Sidecars, nodes: Quorum, tmp_path: Path
 ) -> None:
     require(os.geteuid() == 0 and shutil.which("strace"), "not root, or no strace")
     (port,), lock = free_ports(1), tmp_path / "app.lock"

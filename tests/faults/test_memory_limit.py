@@ -14,10 +14,10 @@ from leaderlease.base.net import tls
 from leaderlease.base.open_files import raise_limit
 from leaderlease.cli.bench.raw_load import RawSession
 from leaderlease.cli.bench.sessions import CA_FILE, tls_options
-from leaderlease.local.quorum import LocalNode, LocalQuorum
 from leaderlease.node.connections.cgroup import Cgroup, find_cgroups
 from leaderlease.node.connections.memory import SESSIONS_MIN
 from support.prerequisites import require
+from support.processes import Node, Quorum
 from support.waiting import until_async
 
 pytestmark = pytest.mark.slow
@@ -48,9 +48,9 @@ def cgroup() -> Iterator[Cgroup]:
 
 
 @pytest.fixture
-def quorum(cgroup: Cgroup, tmp_path: Path) -> Iterator[LocalQuorum]:
+def quorum(cgroup: Cgroup, tmp_path: Path) -> Iterator[Quorum]:
     """Yield a quorum whose only node is in the group, which is full of page cache."""
-    with LocalQuorum(tmp_path, size=1, options=tls_options(tmp_path)) as made:
+    with Quorum(tmp_path, size=1, options=tls_options(tmp_path)) as made:
         procs = cgroup.folder / "cgroup.procs"
         assert made.nodes[0].process is not None
         procs.write_text(str(made.nodes[0].process.pid))
@@ -64,12 +64,12 @@ def quorum(cgroup: Cgroup, tmp_path: Path) -> Iterator[LocalQuorum]:
             cached.unlink(missing_ok=True)
 
 
-def _metric(node: LocalNode, series: str) -> float:
+def _metric(node: Node, series: str) -> float:
     with urllib.request.urlopen(f"http://127.0.0.1:{node.http_port}/metrics", timeout=30) as answer:
         return float(answer.read().decode().partition(f"\nleaderlease_{series} ")[2].split()[0])
 
 
-async def _fill(node: LocalNode, context: ssl.SSLContext, sessions: list[RawSession]) -> None:
+async def _fill(node: Node, context: ssl.SSLContext, sessions: list[RawSession]) -> None:
     """Open sessions until the node refuses one."""
     with pytest.raises(ConnectionError, match=f"of {LIMIT_MIB} MiB"):  # noqa: PT012
         while len(sessions) < SESSIONS_MAX:
@@ -79,12 +79,12 @@ async def _fill(node: LocalNode, context: ssl.SSLContext, sessions: list[RawSess
                     session.keep_alive()
 
 
-async def test_full_node_refuses_clients_until_others_have_left(quorum: LocalQuorum) -> None:
+async def test_full_node_refuses_clients_until_others_have_left(quorum: Quorum) -> None:
     raise_limit(2 * SESSIONS_MAX)
     full = quorum.nodes[0]
-    ca = quorum.data / CA_FILE
+    ca = quorum.folder / CA_FILE
     plain = tls.client_context(None, None, ca)
-    certified = tls.client_context(quorum.data / "tls.crt", quorum.data / "tls.key", ca)
+    certified = tls.client_context(quorum.folder / "tls.crt", quorum.folder / "tls.key", ca)
     sessions: list[RawSession] = []
     try:
         await _fill(full, plain, sessions)

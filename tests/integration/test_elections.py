@@ -12,8 +12,8 @@ import pytest
 
 import leaderlease
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.holder_fixtures import sidecars
+from support.processes import Quorum
 from support.sidecars import Sidecars
 from support.waiting import PATIENCE_S, until, until_candidate
 from support.wrappers import Runs, end, next_line
@@ -25,19 +25,19 @@ OPTIONS = ("--duration", DURATION)
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         yield made
 
 
 @pytest.fixture
-def runs(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Runs]:
+def runs(nodes: Quorum, tmp_path: Path) -> Iterator[Runs]:
     made = Runs(nodes, "test/run", tmp_path)
     yield made
     made.close()
 
 
-async def test_waiting_client_gets_the_next_term_when_the_holder_releases(nodes: LocalQuorum) -> None:
+async def test_waiting_client_gets_the_next_term_when_the_holder_releases(nodes: Quorum) -> None:
     async with leaderlease.connect(nodes.endpoints[0]) as alice, leaderlease.connect(nodes.endpoints[1]) as bob:
         first = await alice.acquire("test/sdk", "alice", duration=DURATION)
         waiting = asyncio.create_task(bob.acquire("test/sdk", "bob", duration=DURATION, timeout=PATIENCE_S))
@@ -49,13 +49,13 @@ async def test_waiting_client_gets_the_next_term_when_the_holder_releases(nodes:
 
 
 def test_holder_and_term_survive_a_crash_of_all_nodes(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 3) as nodes, blocking.connect(nodes.endpoints) as alice:
+    with Quorum(tmp_path, 3) as nodes, blocking.connect(nodes.endpoints) as alice:
         first = alice.acquire("test/crash", "alice", duration="never")
         for node in nodes.nodes:
-            nodes.kill(node)
+            node.kill()
         for node in nodes.nodes:
-            nodes.start_node(node)
-        nodes.wait_ready(PATIENCE_S)
+            nodes.launch(node)
+        nodes.wait_ready()
         with blocking.connect(nodes.endpoints) as bob:
             assert not bob.try_acquire("test/crash", "bob", duration="never")
             first.release()

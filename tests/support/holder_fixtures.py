@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support.fakenode import FakeQuorum
+from support.processes import Quorum
 from support.recipes import Recipes
 from support.sidecars import Sidecars
 from support.virtual_time import VirtualTime
@@ -15,14 +15,14 @@ from support.wrappers import Runs
 
 
 @pytest.fixture(scope="session")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """Three shared nodes, which tests must not stop or pause."""
-    with LocalQuorum(tmp_path_factory.mktemp("sidecar-quorum"), 3) as made:
+    with Quorum(tmp_path_factory.mktemp("sidecar-quorum"), 3) as made:
         yield made
 
 
 @pytest.fixture
-def sidecars(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
+def sidecars(nodes: Quorum, tmp_path: Path) -> Iterator[Sidecars]:
     """A factory for sidecars that are stopped after the test."""
     made = Sidecars(tmp_path, nodes.endpoints)
     yield made
@@ -30,14 +30,14 @@ def sidecars(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
 
 
 @pytest.fixture(scope="session")
-def own_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def own_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """Three shared nodes for wrappers, which are a different cluster from ``nodes``."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         yield made
 
 
 @pytest.fixture
-def runs(own_nodes: LocalQuorum, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Runs]:
+def runs(own_nodes: Quorum, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Runs]:
     """A factory for ``leaderlease run`` processes, with a lease named after the test."""
     name = f"run-{zlib.crc32(request.node.nodeid.encode())}"
     made = Runs(own_nodes, f"test/{name}", tmp_path)

@@ -10,9 +10,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.manual import block, blocks
 from support.prerequisites import require
+from support.processes import Quorum
 from support.program import Program
 from support.sidecars import Sidecars
 from support.waiting import until
@@ -107,7 +107,7 @@ class Application:
         """Build the program, and check that it leads beside a real sidecar, and ends at SIGTERM without an error."""
         command = getattr(self, f"build_{language}")()
         with ExitStack() as stack:
-            quorum = LocalQuorum(self.folder / "quorum", 1)
+            quorum = Quorum(self.folder / "quorum", 1)
             stack.callback(quorum.stop)
             quorum.start()
             with blocking.connect(quorum.endpoints) as client:

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.operators import Replica
+from support.processes import Quorum
 from support.waiting import until
 
 GROUP = "/apis/leaderlease.dev/v1alpha1"
@@ -109,7 +109,7 @@ def declared(world: World, name: str = "billing") -> bool:
     return bool(body) and (body.get("status") or {}).get("observedGeneration") == body["metadata"]["generation"]
 
 
-def announce(nodes: LocalQuorum, api: ApiServer, name: str) -> None:
+def announce(nodes: Quorum, api: ApiServer, name: str) -> None:
     """Apply a LeaderQuorum with the endpoints of these nodes."""
     body = {
         "apiVersion": "leaderlease.dev/v1alpha1",
@@ -121,7 +121,7 @@ def announce(nodes: LocalQuorum, api: ApiServer, name: str) -> None:
 
 
 @contextmanager
-def serving(nodes: LocalQuorum, api: ApiServer, name: str) -> Iterator[LocalQuorum]:
+def serving(nodes: Quorum, api: ApiServer, name: str) -> Iterator[Quorum]:
     """Start the nodes, and apply a LeaderQuorum with their endpoints."""
     try:
         with nodes:
@@ -156,7 +156,7 @@ def series(text: str, name: str) -> float:
     return float(next((line.split()[-1] for line in text.splitlines() if line.startswith(f"{name} ")), 0))
 
 
-def renewals(quorum: LocalQuorum) -> float:
+def renewals(quorum: Quorum) -> float:
     """Return how many renewals the nodes have confirmed."""
     found = 0.0
     for node in quorum.nodes:

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support import scheduled_job
 from support.brokers import write_celery_settings
 from support.prerequisites import require
+from support.processes import Quorum
 from support.program import Program, free_ports
 from support.sidecars import ask
 from support.waiting import until
@@ -99,7 +99,7 @@ class Project:
         self._stack = stack
 
     def make_quorum(self, size: int = 1, *options: str) -> None:
-        self.quorum = LocalQuorum(self.folder / "quorum", size, options=options)
+        self.quorum = Quorum(self.folder / "quorum", size, options=options)
         self.variables["LEADERLEASE_ENDPOINTS"] = ",".join(self.quorum.endpoints)
         self._stack.callback(self.quorum.stop)
 

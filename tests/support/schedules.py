@@ -154,11 +154,11 @@ class Schedule:
 
     def lose_majority(self) -> None:
         for node in self.project.quorum.nodes[1:]:
-            self.project.quorum.kill(node)
+            node.kill()
 
     def restore_majority(self) -> None:
         for node in self.project.quorum.nodes[1:]:
-            self.project.quorum.start_node(node)
+            self.project.quorum.launch(node)
 
 
 def terminate(server: Server, replica: Program) -> None:

@@ -8,10 +8,10 @@ from typing import Any
 
 import uvloop
 
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from support.nodes import CLUSTER
+from support.processes import Quorum
 from support.waiting import until_async
 
 WAIT_S = 20.0
@@ -21,7 +21,7 @@ class Three:
     """Three in-process nodes that are allowed to bootstrap and to join."""
 
     def __init__(self, folder: Path) -> None:
-        places = LocalQuorum(folder).nodes
+        places = Quorum(folder).nodes
         self.data = [place.data for place in places]
         self.peers = tuple((place.name, f"127.0.0.1:{place.peer_port}") for place in places)
         self.endpoints = [place.endpoint for place in places]

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import leaderlease
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.vanishing import GONE, of_threads
 from support.waiting import PATIENCE_S
 
@@ -51,7 +51,7 @@ def is_alive(pid: int) -> bool:
 class Runs:
     """Starts the `leaderlease run` processes of one test, and cleans them up."""
 
-    def __init__(self, quorum: LocalQuorum, lease: str, directory: Path) -> None:
+    def __init__(self, quorum: Quorum, lease: str, directory: Path) -> None:
         self.quorum = quorum
         self.lease = lease
         self.directory = directory
@@ -123,7 +123,7 @@ def next_line(process: subprocess.Popen[str]) -> str:
     return line.rstrip("\n")
 
 
-def signal_nodes(quorum: LocalQuorum, number: int) -> None:
+def signal_nodes(quorum: Quorum, number: int) -> None:
     """Send a signal to every node."""
     for node in quorum.nodes:
         assert node.process is not None

@@ -4,23 +4,23 @@ from collections.abc import Iterator
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support.cli_fixtures import cli, no_settings, run_inject
 from support.commands import Cli
+from support.processes import Quorum
 from support.waiting import PATIENCE_S
 
 __all__ = ["cli", "no_settings", "run_inject"]
 
 
 @pytest.fixture(scope="session")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """Three nodes that admit undeclared leases."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         yield made
 
 
 @pytest.fixture(scope="session")
-def endpoints(quorum: LocalQuorum) -> str:
+def endpoints(quorum: Quorum) -> str:
     """The quorum's client endpoints, formatted for ``--endpoints``."""
     return ",".join(quorum.endpoints)
 

@@ -9,10 +9,10 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.cli import quorum as commands
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session.members import Members
 from support.commands import Cli
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.refusals import refused
 from support.stored import until_stored
 from support.waiting import until
@@ -21,9 +21,9 @@ LEASE = "jobs/job"
 
 
 @pytest.fixture
-def nodes(tmp_path: Path) -> Iterator[LocalQuorum]:
+def nodes(tmp_path: Path) -> Iterator[Quorum]:
     """Three nodes that have one vacant lease."""
-    with LocalQuorum(tmp_path) as found:
+    with Quorum(tmp_path) as found:
         with blocking.connect(found.endpoints[:1]) as client:
             with client.acquire(LEASE, "alice", duration=LONG_LEASE) as lease:
                 until_stored(found.nodes, LEASE, lease.term)
@@ -41,28 +41,26 @@ def _at_first_progress(monkeypatch: pytest.MonkeyPatch, fault: Callable[[], None
     monkeypatch.setattr(commands, "_progress", lambda: on_progress)
 
 
-def test_command_fails_and_names_a_member_that_dies(
-    cli: Cli, nodes: LocalQuorum, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    _at_first_progress(monkeypatch, lambda: nodes.kill(nodes.nodes[2]))
+def test_command_fails_and_names_a_member_that_dies(cli: Cli, nodes: Quorum, monkeypatch: pytest.MonkeyPatch) -> None:
+    _at_first_progress(monkeypatch, lambda: nodes.nodes[2].kill())
     ran = cli("quorum", "compact", "--endpoints", nodes.endpoints[0])
     refused(ran, 75, "node-2")
     assert ran.out == ""
 
 
 @pytest.mark.slow
-def test_json_is_printed_although_a_member_hangs(cli: Cli, nodes: LocalQuorum, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_json_is_printed_although_a_member_hangs(cli: Cli, nodes: Quorum, monkeypatch: pytest.MonkeyPatch) -> None:
     process = nodes.nodes[2].process
     assert process is not None
     _at_first_progress(monkeypatch, lambda: process.send_signal(signal.SIGSTOP))
     ran = cli("quorum", "compact", "--endpoints", nodes.endpoints[0], "-o", "json")
-    nodes.kill(nodes.nodes[2])
+    nodes.nodes[2].kill()
     found = json.loads(ran.out)
     assert (ran.code, found["epoch"], found["unfinished"]) == (75, 2, ["node-2"])
 
 
-def test_member_that_is_down_from_the_start_causes_only_a_warning(cli: Cli, nodes: LocalQuorum) -> None:
-    nodes.kill(nodes.nodes[2])
+def test_member_that_is_down_from_the_start_causes_only_a_warning(cli: Cli, nodes: Quorum) -> None:
+    nodes.nodes[2].kill()
     at_one = ("--endpoints", nodes.endpoints[0])
     until("it is missed", lambda: "unreachable" in cli("quorum", "members", *at_one).out)
     for options in (("--dry-run",), ()):

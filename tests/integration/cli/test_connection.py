@@ -15,10 +15,10 @@ import yaml
 
 import leaderlease
 from leaderlease.client.core import hello
-from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.certificates import issue_files
 from support.commands import Cli
+from support.processes import Quorum
 from support.refusals import names, refused
 from support.waiting import until
 
@@ -53,16 +53,16 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
 def secured(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The endpoint of a single-node quorum that requires client certificates."""
     options = (*files.flags(), "--tls-client-auth")
-    with LocalQuorum(tmp_path_factory.mktemp("secured"), 1, options=options) as made:
+    with Quorum(tmp_path_factory.mktemp("secured"), 1, options=options) as made:
         yield made.nodes[0].endpoint
     # At shutdown, the node must not wait for connections whose handshake failed.
-    assert said.CLIENTS_STAY not in made.nodes[0].log_tail(100)
+    assert said.CLIENTS_STAY not in made.nodes[0].tail(100)
 
 
 # --- status --------------------------------------------------------------------------------------------------
 
 
-def test_status_lists_every_node_and_reports_fault_tolerance(ask: Cli, quorum: LocalQuorum) -> None:
+def test_status_lists_every_node_and_reports_fault_tolerance(ask: Cli, quorum: Quorum) -> None:
     ran = ask("status")
     assert ran.code == 0
     heading, *rows, words = ran.out.splitlines()
@@ -84,7 +84,7 @@ def test_status_supports_json_and_yaml_output(ask: Cli) -> None:
     assert yaml.safe_load(ask("status", "-o", "yaml").out)["quorum"] == found["quorum"]
 
 
-def test_status_shows_why_an_endpoint_is_unreachable(cli: Cli, quorum: LocalQuorum) -> None:
+def test_status_shows_why_an_endpoint_is_unreachable(cli: Cli, quorum: Quorum) -> None:
     """Members that are not in ``--endpoints`` are listed with the state that their peers report."""
     ran = cli("status", "--endpoints", f"{quorum.nodes[0].endpoint},{NOBODY}")
     assert ran.code == 0
@@ -93,7 +93,7 @@ def test_status_shows_why_an_endpoint_is_unreachable(cli: Cli, quorum: LocalQuor
     assert ran.out.count("seen by peers") == 2
 
 
-def test_status_does_not_call_a_member_unreachable_if_only_its_endpoint_is_wrong(cli: Cli, quorum: LocalQuorum) -> None:
+def test_status_does_not_call_a_member_unreachable_if_only_its_endpoint_is_wrong(cli: Cli, quorum: Quorum) -> None:
     ran = cli("status", "--endpoints", ",".join((*quorum.endpoints[:2], NOBODY)))
     *_, row, note, words = ran.out.splitlines()
     names(row, "node-2", NOBODY, "seen by peers")
@@ -102,15 +102,15 @@ def test_status_does_not_call_a_member_unreachable_if_only_its_endpoint_is_wrong
 
 
 def test_status_says_why_a_member_that_it_has_not_asked_is_unreachable(cli: Cli, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 3) as quorum:
-        quorum.kill(quorum.nodes[2])
+    with Quorum(tmp_path, 3) as quorum:
+        quorum.nodes[2].kill()
         note = "node-2: no node that has answered reaches it"
         until("the note appears", lambda: note in cli("status", "--endpoints", quorum.endpoints[0]).out.splitlines())
 
 
 def test_status_and_other_commands_exit_75_without_a_majority(cli: Cli, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 2) as quorum:
-        quorum.kill(quorum.nodes[1])
+    with Quorum(tmp_path, 2) as quorum:
+        quorum.nodes[1].kill()
         endpoints = ",".join(quorum.endpoints)
         ran = cli("status", "--endpoints", endpoints)
         assert ran.code == 75
@@ -120,8 +120,8 @@ def test_status_and_other_commands_exit_75_without_a_majority(cli: Cli, tmp_path
 
 
 def test_status_tells_a_terminal_only_once_that_there_is_no_majority(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 2) as quorum:
-        quorum.kill(quorum.nodes[1])
+    with Quorum(tmp_path, 2) as quorum:
+        quorum.nodes[1].kill()
         command = shlex.join([sys.executable, "-m", "leaderlease", "status", "--endpoints", ",".join(quorum.endpoints)])
         done = subprocess.run(["script", "-qec", command, "/dev/null"], input="", capture_output=True, text=True)
     assert (done.returncode, done.stdout.count("2 are needed")) == (75, 1)
@@ -156,7 +156,7 @@ def test_command_times_out_if_endpoint_accepts_but_never_responds(cli: Cli) -> N
     refused(ran, 69, "0.2 s")
 
 
-def test_connecting_to_the_wrong_port_fails_with_an_error_that_names_the_port(cli: Cli, quorum: LocalQuorum) -> None:
+def test_connecting_to_the_wrong_port_fails_with_an_error_that_names_the_port(cli: Cli, quorum: Quorum) -> None:
     node = quorum.nodes[0]
     refused(cli("get", "--endpoints", f"127.0.0.1:{node.peer_port}"), 69, (str(node.peer_port), said.WRONG_PORT))
     refused(cli("get", "--endpoints", f"127.0.0.1:{node.http_port}"), 69, str(node.http_port))
@@ -185,9 +185,9 @@ def test_client_without_a_certificate_can_see_why_a_node_is_waiting_to_start(
 
     A client without a certificate therefore receives only the reason why the node is waiting.
     """
-    quorum = LocalQuorum(tmp_path, 1, options=(*files.flags(), "--auth", "tokens", "--era", "1"))
+    quorum = Quorum(tmp_path, 1, options=(*files.flags(), "--auth", "tokens", "--era", "1"))
     try:
-        quorum.launch()
+        quorum.launch_all()
         status = ("status", "--endpoints", quorum.endpoints[0], "--tls-ca", files.ca)
         until("the node says why it waits", lambda: "era 1 begins" in cli(*status).err)
         assert cli(*status).out.splitlines()[1].split()[2] == "waiting"
@@ -221,7 +221,7 @@ def test_swapped_or_missing_tls_files_are_reported_with_flag_name(cli: Cli, file
 
 
 def test_tls_enabled_node_reports_that_its_peer_does_not_use_tls(
-    cli: Cli, quorum: LocalQuorum, files: Files, tmp_path: Path
+    cli: Cli, quorum: Quorum, files: Files, tmp_path: Path
 ) -> None:
     peers = f"a=127.0.0.1:0,b=127.0.0.1:{quorum.nodes[0].peer_port},c={NOBODY}"
     free = ["--listen-client", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--listen-http", ""]

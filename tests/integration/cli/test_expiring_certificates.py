@@ -12,11 +12,11 @@ import trustme
 
 from leaderlease.base.net import tls, tls_reload
 from leaderlease.base.net.tls_expiry import ends_of, expiry_warnings
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.connections.listeners import Listeners
 from support.certificates import issue_files, write
 from support.commands import Cli
+from support.processes import Quorum
 from support.refusals import names, refused
 from support.ui import Tab, Ui
 from support.waiting import until
@@ -42,9 +42,9 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path, Path]:
 
 @pytest.fixture(scope="module")
 def endpoint(served: tuple[Path, Path, Path], tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with LocalQuorum(tmp_path_factory.mktemp("node"), 1, options=(*flags(served), "--tls-client-auth")) as quorum:
+    with Quorum(tmp_path_factory.mktemp("node"), 1, options=(*flags(served), "--tls-client-auth")) as quorum:
         yield quorum.endpoints[0]
-        assert quorum.nodes[0].log_tail(1_000).count(f"{served[0]} expires at") == 1
+        assert quorum.nodes[0].tail(1_000).count(f"{served[0]} expires at") == 1
 
 
 def test_status_and_page_warn_of_the_certificates_of_node_and_client(
@@ -71,17 +71,17 @@ def test_command_says_that_its_own_certificate_has_expired(
 
 @pytest.mark.slow
 def test_status_says_that_the_certificate_of_the_node_has_expired(cli: Cli, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1, options=flags(lasting(-1, tmp_path / "server"))) as quorum:
+    with Quorum(tmp_path, 1, options=flags(lasting(-1, tmp_path / "server"))) as quorum:
         ran = cli("status", "--endpoints", quorum.endpoints[0], *flags(lasting(90, tmp_path / "client")))
         refused(ran, 69, "certificate has expired")
-        assert "expired at" in quorum.nodes[0].log_tail(100)
+        assert "expired at" in quorum.nodes[0].tail(100)
 
 
 @pytest.mark.slow
 def test_status_names_a_refused_file_until_it_is_repaired(cli: Cli, tmp_path: Path) -> None:
     files = lasting(90, tmp_path / "server")
     own = flags(lasting(90, tmp_path / "client"))
-    with LocalQuorum(tmp_path, 1, options=flags(files)) as quorum:
+    with Quorum(tmp_path, 1, options=flags(files)) as quorum:
 
         def warnings() -> list[str]:
             ran = cli("status", "-o", "json", "--endpoints", quorum.endpoints[0], *own)

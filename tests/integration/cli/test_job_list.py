@@ -20,11 +20,11 @@ from leaderlease.client import queries
 from leaderlease.client.queries import list_jobs, raise_record
 from leaderlease.client.requester import Requester
 from leaderlease.diagnosis import jobs
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
 from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 from support.commands import Cli
 from support.durations import LONG_LEASE, SHORT_LEASE
+from support.processes import Quorum
 from support.refusals import names
 from support.waiting import PATIENCE_S, until
 
@@ -58,7 +58,7 @@ def patience(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(scope="module")
 def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """Nodes with a job for each result. They are for this file only, because nothing removes a record."""
-    with LocalQuorum(tmp_path_factory.mktemp("jobs"), 3) as made, blocking.connect(made.endpoints) as client:
+    with Quorum(tmp_path_factory.mktemp("jobs"), 3) as made, blocking.connect(made.endpoints) as client:
         endpoints = ",".join(made.endpoints)
         client.declare(SET, keys=True, duration=LONG_LEASE)
         with client.acquire(f"{SET}/d", "alice", timeout=PATIENCE_S):

@@ -15,10 +15,11 @@ from leaderlease import blocking
 from leaderlease.cli import get
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.output import Stream, Table, show
-from leaderlease.local.quorum import LocalQuorum, die_with_parent
+from leaderlease.local.quorum import die_with_parent
 from support import messages as said
 from support.commands import Candidate, Cli
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.refusals import names, refused
 from support.waiting import PATIENCE_S, until
 
@@ -202,7 +203,7 @@ def test_mode_option_is_case_insensitive(ask: Cli) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("is_set", [False, True], ids=["list", "set"])
 def test_get_at_all_nodes_shows_the_candidates_of_each(
-    quorum: LocalQuorum, holder: blocking.Client, capsys: pytest.CaptureFixture[str], is_set: bool
+    quorum: Quorum, holder: blocking.Client, capsys: pytest.CaptureFixture[str], is_set: bool
 ) -> None:
     name = "all/keys/one" if is_set else "all/one"
     holder.declare("all/keys", duration=LONG_LEASE, keys=True)
@@ -240,7 +241,7 @@ def test_transfer_hands_lease_to_named_candidate(ask: Cli, endpoints: str) -> No
             assert ran.out == "ops/t: alice -> bob, term 1 -> 2\n"
 
 
-def test_transfer_reaches_candidate_connected_to_another_node(cli: Cli, quorum: LocalQuorum) -> None:
+def test_transfer_reaches_candidate_connected_to_another_node(cli: Cli, quorum: Quorum) -> None:
     first, second = quorum.nodes[0].endpoint, quorum.nodes[1].endpoint
     with Candidate(first, "ops/far", "alice") as alice:
         alice.wait()

@@ -13,10 +13,10 @@ import pytest
 from leaderlease import blocking
 from leaderlease.cli import root
 from leaderlease.cli.log_format import wants_json
-from leaderlease.local.quorum import LocalQuorum
 from support.commands import Candidate, Cli, Ran, is_one_sentence
 from support.durations import LONG_LEASE
 from support.json_logs import having, records
+from support.processes import Quorum
 from support.program import Program
 from support.refusals import refused
 from support.waiting import PATIENCE_S, until
@@ -113,7 +113,7 @@ def test_format_is_read_from_a_piped_configuration() -> None:
 @pytest.mark.slow
 def test_local_quorum_and_other_commands_ignore_the_variable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(VARIABLE, "json")
-    with LocalQuorum(tmp_path, 1) as quorum:
+    with Quorum(tmp_path, 1) as quorum:
         assert quorum.nodes[0].name in _run("status", "--endpoints", quorum.endpoints[0]).out
     assert '"msg"' not in quorum.nodes[0].log.read_text()
     assert is_one_sentence(_run("status", "--nope").err)
@@ -121,12 +121,12 @@ def test_local_quorum_and_other_commands_ignore_the_variable(tmp_path: Path, mon
 
 @pytest.mark.slow
 def test_node_logs_grants_and_lost_peers_with_fields(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 3, options=(*JSON, "--log-level", "debug")) as quorum:
+    with Quorum(tmp_path, 3, options=(*JSON, "--log-level", "debug")) as quorum:
         first, _, last = quorum.nodes
         with blocking.connect(first.endpoint) as client:
             assert client.acquire("json/node", "alice", duration="60s").release()
         before = len(first.log.read_text())
-        quorum.kill(last)
+        last.kill()
         until("the lost peer", lambda: f'"peer":"{last.name}"' in first.log.read_text()[before:])
     log = [one for node in quorum.nodes for one in records(node.log.read_text())]
     granted, released = having(log, node=first.name, lease="json/node", term=1, holder="alice")
@@ -172,11 +172,11 @@ def test_long_record_of_run_fits_one_pipe_write(endpoints: str) -> None:
 @pytest.mark.slow
 def test_watchdog_logs_json_after_the_wrapper_is_killed(start: Start, tmp_path: Path) -> None:
     began = tmp_path / "began"
-    with LocalQuorum(tmp_path / "quorum", 1) as quorum:
+    with Quorum(tmp_path / "quorum", 1) as quorum:
         lease = ("--lease", "json/dead", "--duration", "60s", "--endpoints", quorum.endpoints[0])
         wrapper = start("run", *lease, "--release-on-death", "sh", "-c", f"touch {began}; sleep 60")
         until("the command", began.exists)
-        quorum.kill(quorum.nodes[0])
+        quorum.nodes[0].kill()
         wrapper.kill()
         until("the failed release", lambda: "--release-on-death" in wrapper.output)
     assert having(records(wrapper.output), level="warning", logger="leaderlease.run", lease="json/dead")

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalNode, LocalQuorum
 from support import messages as said
 from support.commands import Cli
 from support.messages import DISKS_LOST
+from support.processes import Node, Quorum
 from support.waiting import until
 
 
-def _get(node: LocalNode, path: str) -> tuple[int, str]:
+def _get(node: Node, path: str) -> tuple[int, str]:
     connection = http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=5)
     try:
         connection.request("GET", path)
@@ -28,14 +28,14 @@ def _get(node: LocalNode, path: str) -> tuple[int, str]:
 def test_quorum_does_not_bootstrap_again_automatically_after_losing_all_disks(cli: Cli, tmp_path: Path) -> None:
     """A second bootstrap would restart terms at 1 while a partitioned holder might still be running."""
     known = tmp_path / "known"
-    quorum = LocalQuorum(tmp_path / "data", options=("--known-clusters", str(known), "--bootstrap-timeout", "2"))
+    quorum = Quorum(tmp_path / "data", options=("--known-clusters", str(known), "--bootstrap-timeout", "2"))
     with quorum:
         cluster = known.read_text().split()
         assert len(set(cluster)) == 1, "each node has added its cluster, at most once"
         for node in quorum.nodes:
-            quorum.kill(node)
+            node.kill()
             shutil.rmtree(node.data)
-        quorum.launch()
+        quorum.launch_all()
         everybody = "node-0, node-1, node-2 of its 3 members"
         for node in quorum.nodes:
             until(f"{node.name} knows that all are blank", lambda node=node: everybody in _get(node, "/readyz")[1])
@@ -57,17 +57,17 @@ def test_quorum_does_not_bootstrap_again_automatically_after_losing_all_disks(cl
 def test_node_that_lost_its_disk_cannot_rejoin_without_the_join_flag(cli: Cli, tmp_path: Path) -> None:
     """A node with an empty disk must not assume that the cluster is lost, because its peers may still have data."""
     known = tmp_path / "known"
-    with LocalQuorum(tmp_path / "data", options=("--known-clusters", str(known))) as quorum:
+    with Quorum(tmp_path / "data", options=("--known-clusters", str(known))) as quorum:
         for node in quorum.nodes:
-            quorum.kill(node)
+            node.kill()
         blank, whole = quorum.nodes[:2]
         shutil.rmtree(blank.data)
-        quorum.start_node(blank)
+        quorum.launch(blank)
         until("it waits", lambda: "node-0 of its 3 members" in _get(blank, "/readyz")[1])
-        quorum.start_node(whole)
+        quorum.launch(whole)
         until("it hears one member", lambda: "node-1 (" in (text := _get(blank, "/readyz")[1]) and "voting" in text)
         assert "needs --join" in _get(blank, "/readyz")[1]
-        quorum.start_node(quorum.nodes[2])
+        quorum.launch(quorum.nodes[2])
         assert blank.process is not None
         assert blank.process.wait(30) == 78
         assert said.BLANK in blank.read_last_error()

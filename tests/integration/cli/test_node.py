@@ -14,11 +14,12 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum, die_with_parent
+from leaderlease.local.quorum import die_with_parent
 from leaderlease.node.config import LISTEN_S
 from leaderlease.node.storage.directory import DATABASE
 from support import messages as said
 from support.commands import Cli, Ran
+from support.processes import Quorum
 from support.refusals import names, refused
 from support.tables import first_in_ci
 from support.waiting import PATIENCE_S
@@ -33,7 +34,7 @@ CLUSTER = "c0c0c0c0-0000-4000-8000-000000000001"
 @pytest.fixture(scope="module")
 def disk(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The data directory of a stopped single-node cluster. Tests must not modify it."""
-    with LocalQuorum(tmp_path_factory.mktemp("one"), 1) as quorum:
+    with Quorum(tmp_path_factory.mktemp("one"), 1) as quorum:
         return quorum.nodes[0].data
 
 
@@ -55,19 +56,19 @@ def test_restarted_member_warns_if_nothing_keeps_its_bootstrap_from_founding_the
     cli: Cli, guard: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    with LocalQuorum(tmp_path / "data", 1, options=(f"--bootstrap-listen={LISTEN_S}",)) as quorum:
+    with Quorum(tmp_path / "data", 1, options=(f"--bootstrap-listen={LISTEN_S}",)) as quorum:
         (node,) = quorum.nodes
         assert "--bootstrap" not in node.log.read_text()
         ran = cli("status", "--endpoints", node.endpoint)
         assert (ran.code, "warning: node-0: --bootstrap is still set" in ran.out) == (0, True)
-        quorum.kill(node)
-        quorum.start_node(node, *guard.split())
+        node.kill()
+        quorum.launch(node, *guard.split())
         quorum.wait_ready()
         assert node.log.read_text().count("--bootstrap is still set") == (0 if guard else 1)
         assert ("--bootstrap" in cli("status", "--endpoints", node.endpoint).out) == (not guard)
 
 
-def test_status_does_not_warn_of_bootstrap_at_the_nodes_of_dev(cli: Cli, quorum: LocalQuorum) -> None:
+def test_status_does_not_warn_of_bootstrap_at_the_nodes_of_dev(cli: Cli, quorum: Quorum) -> None:
     ran = cli("status", "--endpoints", ",".join(quorum.endpoints))
     assert (ran.code, "--bootstrap" in ran.out) == (0, False)
 
@@ -81,7 +82,7 @@ def test_error_names_the_flag_and_address_when_a_port_is_in_use(cli: Cli, copy: 
     refused(ran, 2, (flag, taken, "in use"))
 
 
-def test_second_node_on_same_data_directory_exits_without_affecting_first(cli: Cli, quorum: LocalQuorum) -> None:
+def test_second_node_on_same_data_directory_exits_without_affecting_first(cli: Cli, quorum: Quorum) -> None:
     refused(cli(*_node(quorum.nodes[0].data)), 78, (str(quorum.nodes[0].data), said.LOCKED))
     assert quorum.nodes[0].is_ready()
 
@@ -121,9 +122,7 @@ def test_empty_data_directory_requires_bootstrap_flag(cli: Cli, tmp_path: Path) 
     refused(cli(*_node(tmp_path / "data", "--bootstrap-timeout", "0.3")), 75, "--bootstrap")
 
 
-def test_node_with_empty_disk_refuses_to_start_in_running_cluster(
-    cli: Cli, quorum: LocalQuorum, tmp_path: Path
-) -> None:
+def test_node_with_empty_disk_refuses_to_start_in_running_cluster(cli: Cli, quorum: Quorum, tmp_path: Path) -> None:
     """A node with an empty disk must not vote in place of the member whose disk was lost."""
     others = ",".join(f"{node.name}=127.0.0.1:{node.peer_port}" for node in quorum.nodes[1:])
     peers = f"node-0=127.0.0.1:0,{others}"
@@ -203,7 +202,7 @@ def test_corrupt_database_prevents_startup_and_is_not_modified(cli: Cli, copy: P
 # --- running node ---
 
 
-def test_normal_bootstrap_logs_no_warnings(quorum: LocalQuorum) -> None:
+def test_normal_bootstrap_logs_no_warnings(quorum: Quorum) -> None:
     """It is normal for members to start at slightly different times."""
     for node in quorum.nodes:
         start, _, _ = node.log.read_text().partition(said.NODE_SERVES)
@@ -243,6 +242,6 @@ def test_inspect_reports_checksum_error_and_exits_74(cli: Cli, copy: Path) -> No
     names(ran.out, "checksum")
 
 
-def test_inspect_rejects_data_directory_of_running_node(cli: Cli, quorum: LocalQuorum) -> None:
+def test_inspect_rejects_data_directory_of_running_node(cli: Cli, quorum: Quorum) -> None:
     """A database cannot be checked reliably while a node is writing to it."""
     refused(cli("node", "inspect", quorum.nodes[0].data), 78, (str(quorum.nodes[0].data), said.LOCKED))

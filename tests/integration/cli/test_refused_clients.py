@@ -23,13 +23,13 @@ import uvloop
 
 import leaderlease
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.engine.requests.refusals import CLIENTS_MAX
 from support import messages as said
 from support.breaking import WallClock
 from support.certificates import issue_files, write
 from support.commands import Cli
 from support.issuer import Authority
+from support.processes import Quorum
 from support.program import Program
 from support.refusals import names
 from support.sidecars import Sidecars
@@ -57,7 +57,7 @@ def in_days(days: int) -> datetime.datetime:
 class Site:
     """One node, whose certificate is valid from yesterday for 90 days, and an administrator's lasting files."""
 
-    quorum: LocalQuorum
+    quorum: Quorum
     admin: Files
 
     @property
@@ -93,7 +93,7 @@ class Site:
 @contextlib.contextmanager
 def running(folder: Path, *options: str) -> Iterator[Site]:
     own = issue_files(AUTHORITY, folder / "server", not_before=in_days(-1), not_after=in_days(90))
-    with LocalQuorum(folder / "nodes", 1, options=(*flags(own), *options)) as quorum:
+    with Quorum(folder / "nodes", 1, options=(*flags(own), *options)) as quorum:
         yield Site(quorum, issue_files(AUTHORITY, folder / "admin"))
 
 
@@ -194,7 +194,7 @@ def test_certificate_of_a_server_is_named_as_unfit_for_a_client(cli: Cli, tmp_pa
         return cert, key, ca
 
     own = issue("node", "server auth", "client auth")
-    with LocalQuorum(tmp_path / "nodes", 1, options=tuple(flags(own))) as quorum:
+    with Quorum(tmp_path / "nodes", 1, options=tuple(flags(own))) as quorum:
         names(str(failure_of(quorum.endpoints[0], issue("web", "server auth"))), "clientAuth")
         Site(quorum, own).check_named(cli, "identity", "purpose")
 

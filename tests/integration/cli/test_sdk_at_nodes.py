@@ -7,13 +7,13 @@ import pytest
 
 import leaderlease
 from leaderlease import ConfigError, blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE, SHORT_LEASE, SHORT_LEASE_S
+from support.processes import Quorum
 from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until_candidate
 
 
-async def test_unready_candidate_is_elected_only_after_ready_candidates(quorum: LocalQuorum) -> None:
+async def test_unready_candidate_is_elected_only_after_ready_candidates(quorum: Quorum) -> None:
     name = "sdk/unready"
     async with leaderlease.connect(quorum.endpoints[0]) as here, leaderlease.connect(quorum.endpoints[1]) as there:
         first = await here.acquire(name, "alice", duration="1h")

@@ -14,10 +14,10 @@ from leaderlease import LeaseRefused, blocking, connect
 from leaderlease.cli import dev_board
 from leaderlease.client import queries
 from leaderlease.diagnosis.sets import PAGES_MAX
-from leaderlease.local.quorum import LocalQuorum
 from support.commands import Candidate, Cli
 from support.durations import LONG_LEASE
 from support.keys import BAD_KEYS, refusal_of
+from support.processes import Quorum
 from support.refusals import names, refused
 from support.waiting import PATIENCE_S, until
 
@@ -25,7 +25,7 @@ from support.waiting import PATIENCE_S, until
 @pytest.fixture(scope="module")
 def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """Nodes for this file only, because a set of shards would stay in the lists of other tests."""
-    with LocalQuorum(tmp_path_factory.mktemp("sets"), 3) as made:
+    with Quorum(tmp_path_factory.mktemp("sets"), 3) as made:
         yield ",".join(made.endpoints)
 
 

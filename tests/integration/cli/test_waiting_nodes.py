@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.lifecycle import files
 from leaderlease.node.lifecycle.facts import ClusterHistory
 from leaderlease.node.storage.backups import BEFORE_ERA, set_aside
 from support.commands import Cli
+from support.processes import Quorum
 from support.refusals import names, refused
 from support.waiting import until
 
@@ -20,7 +20,7 @@ ERA_2 = ("--era", "2", "--longest-grant", "0")
 
 @pytest.fixture(scope="module")
 def _stopped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    with LocalQuorum(tmp_path_factory.mktemp("era"), 1, options=ERA_2) as quorum:
+    with Quorum(tmp_path_factory.mktemp("era"), 1, options=ERA_2) as quorum:
         quorum.stop()
         yield quorum.nodes[0].data
 
@@ -68,9 +68,9 @@ def test_inspect_fails_if_the_recovery_counter_file_is_corrupt(cli: Cli, data: P
 
 @pytest.mark.slow
 def test_status_shows_why_node_is_waiting_to_start(cli: Cli, tmp_path: Path) -> None:
-    quorum = LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
+    quorum = Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
     try:
-        quorum.launch()
+        quorum.launch_all()
         status = ("status", "--endpoints", quorum.endpoints[0])
         ran = until("the node answers", lambda: (ran := cli(*status)).out and ran)
         assert ran

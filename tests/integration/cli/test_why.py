@@ -22,12 +22,12 @@ from leaderlease.cli.plugin.advice import Adviser
 from leaderlease.cli.plugin.kubectl import Kubectl
 from leaderlease.cli.why import explain_lease
 from leaderlease.local.ports import free_ports
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.certificates import issue_files
 from support.commands import Candidate, Cli
 from support.durations import SHORT_LEASE
 from support.endpoints import LeaseEndpoints, declare
+from support.processes import Quorum
 from support.refusals import refused
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until
@@ -37,7 +37,7 @@ from unit.node.engine.requests.test_auth import ISSUER, KEY, jwks, token
 @pytest.fixture(scope="module")
 def strict(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The endpoint of a node that grants only declared leases."""
-    with LocalQuorum(tmp_path_factory.mktemp("strict"), 1, auto_declare=False) as made:
+    with Quorum(tmp_path_factory.mktemp("strict"), 1, auto_declare=False) as made:
         yield made.endpoints[0]
 
 
@@ -69,7 +69,7 @@ def follow(cli: Cli, answer: dict[str, Any]) -> None:
     assert (program, cli(*words).code) == ("leaderlease", 0)
 
 
-def test_held_lease_shows_its_holder_and_the_candidates_of_every_node(cli: Cli, quorum: LocalQuorum) -> None:
+def test_held_lease_shows_its_holder_and_the_candidates_of_every_node(cli: Cli, quorum: Quorum) -> None:
     first, second, third = quorum.endpoints
     everybody = ",".join(quorum.endpoints)
     with Candidate(first, "why/held", "alice") as alice:
@@ -150,7 +150,7 @@ def test_pod_gets_the_similar_names_that_are_still_declared(cli: Cli, tmp_path: 
     assert "shop/payroll-a" not in answer
 
 
-def test_lease_that_was_granted_automatically_is_a_similar_name(cli: Cli, quorum: LocalQuorum) -> None:
+def test_lease_that_was_granted_automatically_is_a_similar_name(cli: Cli, quorum: Quorum) -> None:
     with blocking.connect(quorum.endpoints[0]) as client:
         client.acquire("automatic/payroll", "alice").release()
     until(
@@ -190,7 +190,7 @@ def test_refused_identity_is_named_and_quoted_in_the_command_that_admits_it(cli:
         assert why(cli, "why/closed", strict)["reason"] == "NoCandidate"
 
 
-def test_refusal_at_an_announced_node_is_found(cli: Cli, quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_refusal_at_an_announced_node_is_found(cli: Cli, quorum: Quorum, tmp_path: Path) -> None:
     (tmp_path / "token").write_text("secret")
     with blocking.connect(quorum.endpoints[1]) as client:
         client.declare("why/elsewhere", identities=["alice"])
@@ -214,7 +214,7 @@ def test_announced_ip_address_is_not_used_if_the_given_endpoints_have_their_name
     assert "node-1, node-2" in note
 
 
-def test_endpoints_of_two_clusters_name_no_leader(cli: Cli, quorum: LocalQuorum, strict: str) -> None:
+def test_endpoints_of_two_clusters_name_no_leader(cli: Cli, quorum: Quorum, strict: str) -> None:
     with blocking.connect(quorum.endpoints) as client:
         client.acquire("why/twice", "alice", duration="1m")
         answer = until_reason(cli, "why/twice", f"{quorum.endpoints[0]},{strict}", "Unknown")
@@ -256,7 +256,7 @@ def test_lock_delay_that_was_declared_after_the_grant_does_not_hide_the_holder(c
 def test_failures_of_the_nodes_are_told_apart(cli: Cli, tmp_path: Path) -> None:
     """One frozen node leaves the answer whole. Then the majority is lost, and then the disks."""
     options = ("--known-clusters", str(tmp_path / "known"))
-    with LocalQuorum(tmp_path / "data", options=options) as quorum:
+    with Quorum(tmp_path / "data", options=options) as quorum:
         everybody = ",".join(quorum.endpoints)
         until_reason(cli, "why/x", everybody, "NoCandidate")
         quorum.nodes[0].process.send_signal(signal.SIGSTOP)
@@ -265,13 +265,13 @@ def test_failures_of_the_nodes_are_told_apart(cli: Cli, tmp_path: Path) -> None:
         assert (answer["reason"], "node-0" in answer["notes"][0]) == ("NoCandidate", True)
         assert "node-0" in why(cli, "why/x", quorum.endpoints[1], "--timeout", "1h")["notes"][0]
         for node in quorum.nodes[:2]:
-            quorum.kill(node)
+            node.kill()
         answer = until_reason(cli, "why/x", everybody, "NoMajority")
         assert (answer["code"], "1 of 3" in answer["message"]) == (75, True)
         assert shlex.split(answer["command"]) == ["leaderlease", "status", f"--endpoints={everybody}"]
         for node in quorum.nodes[:2]:
             shutil.rmtree(node.data)
-            quorum.start_node(node)
+            quorum.launch(node)
         answer = until_reason(cli, "why/x", everybody, "DisksLost")
         assert (answer["code"], "quorum recover" in answer["message"]) == (75, True)
         of_plugin = Connection(tuple(quorum.endpoints), tls=None, timeout_s=10, advise=Adviser(Kubectl(), "default"))
@@ -280,9 +280,9 @@ def test_failures_of_the_nodes_are_told_apart(cli: Cli, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_nodes_that_wait_for_an_era_say_how_long(cli: Cli, tmp_path: Path) -> None:
-    quorum = LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
+    quorum = Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
     try:
-        quorum.launch()
+        quorum.launch_all()
         answer = until_reason(cli, "why/x", quorum.endpoints[0], "WaitingForEra")
     finally:
         quorum.stop()
@@ -294,9 +294,9 @@ def test_client_without_a_certificate_also_learns_that_the_nodes_wait_for_an_era
     """These nodes cannot verify a token yet."""
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
     secured = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
-    quorum = LocalQuorum(tmp_path / "data", 1, options=(*secured, "--era", "1", "--longest-grant", "1h"))
+    quorum = Quorum(tmp_path / "data", 1, options=(*secured, "--era", "1", "--longest-grant", "1h"))
     try:
-        quorum.launch()
+        quorum.launch_all()
         until_reason(cli, "why/x", quorum.endpoints[0], "WaitingForEra", "--tls-ca", str(ca))
     finally:
         quorum.stop()
@@ -304,10 +304,10 @@ def test_client_without_a_certificate_also_learns_that_the_nodes_wait_for_an_era
 
 @pytest.mark.slow
 def test_permanent_locks_wait_for_the_confirmation_after_a_recovery(cli: Cli, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as client:
+    with Quorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as client:
         client.acquire("why/carried", "alice", duration="never", timeout=PATIENCE_S)
         quorum.stop()
-    with LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "0")) as quorum:
+    with Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "0")) as quorum:
         (endpoint,) = quorum.endpoints
         with Candidate(endpoint, "why/new", "bob", "never") as bob:
             assert lacks(until_reason(cli, "why/new", endpoint, "LocksWaiting")) == {"bob": "Waiting"}

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from integration.cli.test_why import why
 from leaderlease import LeaseRefused, blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.commands import Cli
+from support.processes import Quorum
 from support.waiting import PATIENCE_S
 
 STEPS_MAX = 3
@@ -58,7 +58,7 @@ class Reader(NamedTuple):
 
 @pytest.fixture(scope="module", params=[True, False], ids=["auto-declare", "strict"])
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, bool]]:
-    with LocalQuorum(tmp_path_factory.mktemp("advice"), 1, auto_declare=request.param) as quorum:
+    with Quorum(tmp_path_factory.mktemp("advice"), 1, auto_declare=request.param) as quorum:
         yield quorum.endpoints[0], request.param
 
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.commands import Cli
 from support.endpoints import LeaseEndpoints, code_of, declare, lease_path
+from support.processes import Quorum
 from support.waiting import until
 
 LONG = Spec(600_000)
@@ -19,7 +19,7 @@ LONG = Spec(600_000)
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with LocalQuorum(tmp_path_factory.mktemp("node"), 1, auto_declare=False) as made:
+    with Quorum(tmp_path_factory.mktemp("node"), 1, auto_declare=False) as made:
         yield made.endpoints[0]
 
 

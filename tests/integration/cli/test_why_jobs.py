@@ -22,9 +22,9 @@ from leaderlease.cli.plugin.kubectl import Kubectl
 from leaderlease.cli.plugin.why import explain_in_cluster
 from leaderlease.client.queries import raise_record
 from leaderlease.client.sdk import Client
-from leaderlease.local.quorum import LocalQuorum
 from support.commands import Cli
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.refusals import names
 from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
@@ -59,7 +59,7 @@ def test_job_between_two_runs_shows_its_result(
 
 
 def test_job_that_starts_while_it_is_read_is_running_and_then_unfinished(
-    cli: Cli, quorum: LocalQuorum, monkeypatch: pytest.MonkeyPatch
+    cli: Cli, quorum: Quorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name, endpoint = "jobs/late", quorum.endpoints[0]
     read_record = lease_facts.read_record

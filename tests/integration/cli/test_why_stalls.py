@@ -10,16 +10,16 @@ import pytest
 from integration.cli.test_why import until_reason, why
 from leaderlease import blocking
 from leaderlease.diagnosis.stalls import DRAIN_MAX_MS
-from leaderlease.local.quorum import LocalQuorum
 from support.commands import Cli
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.refusals import names
 from support.waiting import PATIENCE_S, until
 
 
 @pytest.fixture(scope="module")
 def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with LocalQuorum(tmp_path_factory.mktemp("stalls"), 1) as made:
+    with Quorum(tmp_path_factory.mktemp("stalls"), 1) as made:
         yield ",".join(made.endpoints)
 
 

@@ -13,8 +13,8 @@ import pytest
 
 import leaderlease
 from leaderlease import ConfigError, blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.refusals import names, raises
 from support.waiting import until, until_async
 
@@ -54,7 +54,7 @@ HIDDEN = [
 
 @pytest.fixture(scope="module")
 def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum, blocking.connect(quorum.endpoints) as made:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as quorum, blocking.connect(quorum.endpoints) as made:
         yield made
 
 

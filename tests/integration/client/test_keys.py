@@ -16,11 +16,11 @@ from leaderlease.base.parsing.names import stored_name
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.lease import Grant
 from leaderlease.client.transport import pod_directory
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
 from support.holder_fixtures import own_nodes, runs
 from support.keys import BAD_KEYS, TEXT_KEYS, refusal_of
 from support.messages import ITSELF
+from support.processes import Quorum
 from support.refusals import names
 from support.served import ServedCluster, endpoint, simulate
 from support.wrappers import Runs, end
@@ -30,7 +30,7 @@ KEY = "Report_4.2:" + "x" * 117
 
 
 @pytest.mark.parametrize("key", [KEY, "https://example.org/" + "\u00e9" * 245 + "a/"], ids=["plain", "text"])
-def test_longest_name_works_in_every_call(own_nodes: LocalQuorum, key: str) -> None:
+def test_longest_name_works_in_every_call(own_nodes: Quorum, key: str) -> None:
     jobs = f"{'n' * 63}/{'j' * 63}"
     name = f"{jobs}/{key}"
     with blocking.connect(own_nodes.endpoints) as client:

@@ -16,7 +16,7 @@ import pytest
 
 import leaderlease
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.virtual_time import StoppedClock
 from support.waiting import PATIENCE_S, until_async
 
@@ -241,7 +241,7 @@ CASES = [
 
 @pytest.fixture(scope="module")
 def admin(tmp_path_factory):
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum, blocking.connect(quorum.endpoints) as client:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as quorum, blocking.connect(quorum.endpoints) as client:
         yield client
 
 

@@ -7,8 +7,8 @@ import pytest
 import leaderlease
 from leaderlease.cli.bench.raw_load import RawSession, hold_many
 from leaderlease.client.core.requests import WATCH_BUFFER_MAX, WATCH_PAGE, Watch
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire import session as wire
+from support.processes import Quorum
 from support.session import ALICE, BOB, World
 from support.vacant import names
 from support.waiting import PATIENCE_S
@@ -18,7 +18,7 @@ HELD = names(WATCH_BUFFER_MAX + 2 * WATCH_PAGE)
 
 @pytest.fixture
 def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as quorum:
         yield quorum.nodes[0].endpoint
 
 

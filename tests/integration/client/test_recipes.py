@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support.brokers import write_celery_settings
+from support.processes import Quorum
 from support.program import Program
 from support.waiting import PATIENCE_S, until
 
@@ -40,7 +40,7 @@ print(state, [first.get(timeout=60), *(report.delay(f"{n}").get(timeout=60) for 
 @pytest.fixture(scope="module")
 def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The endpoint of one real node. These tests inject no node failures."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as quorum:
         yield ",".join(quorum.endpoints)
 
 
@@ -87,7 +87,7 @@ def test_leader_only_server_closes_connections_after_losing_leadership(tmp_path:
 def test_celery_example_waits_for_a_late_quorum_and_runs_each_task_under_a_new_term(pool: str, tmp_path: Path) -> None:
     shutil.copy(RECIPES / "celery_app.py", tmp_path)
     write_celery_settings(tmp_path)
-    quorum = LocalQuorum(tmp_path / "quorum", 1)
+    quorum = Quorum(tmp_path / "quorum", 1)
     environment = {**os.environ, "LEADERLEASE_ENDPOINTS": quorum.endpoints[0], "PYTHONPATH": str(tmp_path)}
     worker, early = Program("celery", tmp_path / "log"), Program("early", tmp_path / "early.log")
     command = [sys.executable, "-m", "celery", "--app", "celery_app", "worker", "--concurrency", "2", "--pool", pool]

@@ -11,8 +11,8 @@ import pytest
 
 import leaderlease
 from leaderlease import ConfigError, LeaseLost, blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.holder_fixtures import own_nodes
+from support.processes import Quorum
 from support.refusals import raises
 
 __all__ = ["own_nodes"]
@@ -41,7 +41,7 @@ BLOCKING = PROGRAM.replace("async ", "").replace("await ", "").replace("leaderle
 
 
 @pytest.mark.parametrize("minute", [timedelta(minutes=1), "1m"], ids=["timedelta", "string"])
-def test_times_keep_their_value(own_nodes: LocalQuorum, minute: Any) -> None:
+def test_times_keep_their_value(own_nodes: Quorum, minute: Any) -> None:
     name = f"shop/{type(minute).__name__}"
     with blocking.connect(own_nodes.endpoints, wait=minute, timeout=minute) as client:
         client.declare(name, duration=timedelta(minutes=5), lock_delay=minute)

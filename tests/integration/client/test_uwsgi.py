@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.program import Program, free_ports
 from support.tables import first_in_ci
 from support.waiting import until
@@ -49,7 +49,7 @@ ADVICE = "lazy-apps, "
 
 @pytest.fixture(scope="module")
 def quorum(tmp_path_factory):
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as quorum:
         yield quorum
 
 

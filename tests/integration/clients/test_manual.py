@@ -13,10 +13,10 @@ import pytest
 import leaderlease
 from integration.clients.languages import build
 from leaderlease.client.queries import raise_record
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session.job_records import NO_STEP
 from support.durations import LONG_LEASE
 from support.manual import ROOT, block
+from support.processes import Quorum
 from support.program import Program, free_ports
 from support.waiting import PATIENCE_S, until
 
@@ -60,7 +60,7 @@ def variables(tmp_path: Path) -> Iterator[dict[str, str]]:
     """Run the page's commands, with long leases and another port, and yield the variables for a program."""
     *declarations, sidecar = block(PAGE, "sh", "declare").splitlines()
     (port,) = free_ports(1)
-    with LocalQuorum(tmp_path / "quorum", 1) as quorum, ExitStack() as stack:
+    with Quorum(tmp_path / "quorum", 1) as quorum, ExitStack() as stack:
         found = os.environ | {
             "LEADERLEASE_ENDPOINTS": ",".join(quorum.endpoints),
             "LEADERLEASE_LISTEN": f"127.0.0.1:{port}",

@@ -20,11 +20,11 @@ from leaderlease.diagnosis.explanation import Explanation, Term
 from leaderlease.diagnosis.facts import PodFacts, Replacement
 from leaderlease.diagnosis.sidecars import parse_report, report_in_log
 from leaderlease.local.ports import free_ports
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.causes import reworded
 from support.certificates import issue_files, write
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, declare, lease_path
+from support.processes import Quorum
 from support.refusals import names
 from support.sidecars import Reply
 from support.tables import first_in_ci
@@ -84,7 +84,7 @@ def expect_code(endpoint: LeaseEndpoint, cause: str) -> None:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with LocalQuorum(tmp_path_factory.mktemp("node"), 1, auto_declare=False) as made:
+    with Quorum(tmp_path_factory.mktemp("node"), 1, auto_declare=False) as made:
         yield made.endpoints[0]
 
 
@@ -267,7 +267,7 @@ def test_endpoint_without_a_connection_has_the_reasons_of_a_sidecar(stage: Stage
     expect(f"127.0.0.1:{free_ports()}", "CannotConnect")
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
-    with LocalQuorum(tmp_path / "nodes", 1, options=options) as quorum:
+    with Quorum(tmp_path / "nodes", 1, options=options) as quorum:
         other = write(tmp_path / "other.crt", trustme.CA().cert_pem.bytes())
         expect(quorum.endpoints[0], "UntrustedCA", "--tls-ca", str(other))
         expect(quorum.endpoints[0], "TokenRefused", "--tls-ca", str(ca))

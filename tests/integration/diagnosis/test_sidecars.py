@@ -16,12 +16,12 @@ from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.diagnosis.sidecars import FORMER, parse_report, report_in_log
 from leaderlease.errors import CauseCode
 from leaderlease.local.ports import free_ports
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.causes import MISLEADING, reason_for, reworded
 from support.certificates import issue_files, write
 from support.durations import SHORT_LEASE
 from support.endpoints import declare
+from support.processes import Quorum
 from support.sidecars import Sidecar, Sidecars
 from support.tables import first_in_ci
 from support.waiting import until
@@ -69,7 +69,7 @@ def test_refusal_has_the_code_that_the_declaration_gives_it(sidecars: Sidecars, 
         until("the log has it", lambda: report_in_log(reworded(sidecar.output, "other words"), NAME).cause == cause)
         return until(cause, lambda: (one := parse_report(sidecar.ask("GET", "/").body)).cause == cause and one)
 
-    with LocalQuorum(tmp_path / "nodes", 1, auto_declare=False) as quorum:
+    with Quorum(tmp_path / "nodes", 1, auto_declare=False) as quorum:
         sidecars.endpoints = quorum.endpoints[0]
         sidecar = sidecars.start("a", "x")
         assert reason_for(replace(until_cause("NotDeclared"), reason="other words")) == "OtherCluster"
@@ -82,12 +82,12 @@ def test_refusal_has_the_code_that_the_declaration_gives_it(sidecars: Sidecars, 
 
 @pytest.mark.slow
 def test_node_without_a_majority_has_its_own_code(sidecars: Sidecars, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path / "nodes", 3) as quorum:
+    with Quorum(tmp_path / "nodes", 3) as quorum:
         sidecars.endpoints = quorum.endpoints[0]
         sidecar = sidecars.start("a", "x", *HASTY, "--duration", SHORT_LEASE)
         sidecar.until_leader()
         for node in quorum.nodes[1:]:
-            quorum.kill(node)
+            node.kill()
         expect(sidecar, "NoMajority")
 
 
@@ -109,7 +109,7 @@ def test_log_of_a_failing_health_check_is_read_in_both_formats(sidecars: Sidecar
 
 @pytest.mark.slow
 def test_recovered_application_has_no_obstacle(sidecars: Sidecars, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path / "nodes", 1) as quorum:
+    with Quorum(tmp_path / "nodes", 1) as quorum:
         sidecars.endpoints = quorum.endpoints[0]
         sidecar = sidecars.start("a", "x", "--health", f"exec:test -e {tmp_path}/up", "--health-failures", "1")
         expect(sidecar, "HealthCheckFailing", "test exited with 1")
@@ -132,7 +132,7 @@ def test_one_name_that_does_not_resolve_is_not_a_dns_failure(sidecars: Sidecars)
 def test_untrusted_ca_and_refused_token_are_told_apart(sidecars: Sidecars, tmp_path: Path) -> None:
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
-    with LocalQuorum(tmp_path / "nodes", 1, options=options) as quorum:
+    with Quorum(tmp_path / "nodes", 1, options=options) as quorum:
         sidecars.endpoints = quorum.endpoints[0]
         other = write(tmp_path / "other.crt", trustme.CA().cert_pem.bytes())
         distrustful = sidecars.start("a", "x", *HASTY, "--tls-ca", str(other))
@@ -143,13 +143,13 @@ def test_untrusted_ca_and_refused_token_are_told_apart(sidecars: Sidecars, tmp_p
 
 @pytest.mark.slow
 def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path / "old", 1) as old:
+    with Quorum(tmp_path / "old", 1) as old:
         sidecars.endpoints = old.endpoints[0]
         sidecar = sidecars.start("a", "x", *HASTY, "--duration", SHORT_LEASE)
         sidecar.until_leader()
     expect(sidecar, "CannotConnect")
     until("the SDK warns", lambda: "keeps trying" in sidecar.output)
-    with LocalQuorum(tmp_path / "new", 1, first_port=old.nodes[0].client_port):
+    with Quorum(tmp_path / "new", 1, first_port=old.nodes[0].client_port):
         expect(sidecar, "OtherCluster", "belongs to cluster")
         until("the SDK warns again", lambda: re.search("belongs to cluster.*keeps trying", sidecar.output))
     with old:
@@ -157,7 +157,7 @@ def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tm
 
 
 def test_log_shows_whether_the_sidecar_leads(sidecars: Sidecars, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path / "nodes", 1) as quorum, blocking.connect(quorum.endpoints) as client:
+    with Quorum(tmp_path / "nodes", 1) as quorum, blocking.connect(quorum.endpoints) as client:
         sidecars.endpoints = quorum.endpoints[0]
         sidecar = sidecars.start("a", "x")
         leading = SidecarReport("leading", is_leader=True, term=1, cause="")

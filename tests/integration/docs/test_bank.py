@@ -13,9 +13,9 @@ import psycopg
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import SHORT_LEASE
 from support.manual import ROOT
+from support.processes import Quorum
 from support.program import Program
 from support.waiting import until
 
@@ -67,7 +67,7 @@ def start(postgres: list[str], tmp_path: Path) -> Iterator[Start]:
     statements.append("INSERT INTO accounts VALUES ('carol', 100), ('dave', 100)")
     subprocess.run([*postgres, "-c", ";".join(statements)], check=True)
     programs: list[Program] = []
-    with LocalQuorum(tmp_path / "quorum") as quorum:
+    with Quorum(tmp_path / "quorum") as quorum:
         with blocking.connect(quorum.endpoints) as client:
             client.declare("bank/accounts", duration=SHORT_LEASE, keys=True)
         variables = {"LEADERLEASE_ENDPOINTS": ",".join(quorum.endpoints), "PYTHONPATH": str(BANK.parent)}

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.commands import Candidate
 from support.documented import printed, type_in
 from support.manual import DOCS, block
 from support.prerequisites import require
+from support.processes import Quorum
 from support.program import Program, free_ports
 from support.waiting import until
 
@@ -24,9 +24,9 @@ LEADERLEASE = (sys.executable, "-m", "leaderlease")
 
 
 @pytest.fixture
-def quorum(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalQuorum]:
+def quorum(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Quorum]:
     """Three nodes in the directory ``d``. Commands find them through LEADERLEASE_ENDPOINTS."""
-    with LocalQuorum(tmp_path / "d", options=("--join",)) as found:
+    with Quorum(tmp_path / "d", options=("--join",)) as found:
         monkeypatch.setenv("LEADERLEASE_ENDPOINTS", ",".join(found.endpoints))
         yield found
 
@@ -42,7 +42,7 @@ def assert_shown(page: str, lines: list[str]) -> None:
     assert set(lines) <= set((DOCS / page).read_text().splitlines())
 
 
-def test_lease_commands_print_documented_output(quorum: LocalQuorum) -> None:
+def test_lease_commands_print_documented_output(quorum: Quorum) -> None:
     endpoints = ",".join(quorum.endpoints)
     with blocking.connect(endpoints) as client, Candidate(endpoints, "shop/carts", "alice") as alice:
         client.acquire("shop/billing", "alice", duration="1m")
@@ -54,7 +54,7 @@ def test_lease_commands_print_documented_output(quorum: LocalQuorum) -> None:
                 assert_shown("cli.md", output(printed("cli.md", words)))
 
 
-def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum) -> None:
+def test_documented_commands_replace_add_and_remove_members(quorum: Quorum) -> None:
     def wait_for_learner() -> None:
         command = printed("hosts.md", "quorum members")
         until("a learner has the data", lambda: any("copied 100 %" in line for line in output(command)))
@@ -63,12 +63,12 @@ def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum)
         return sum(line.split()[1:2] == ["member"] for line in output(printed("hosts.md", change)))
 
     lost = quorum.nodes[2]
-    quorum.kill(lost)
+    lost.kill()
     shutil.rmtree(lost.data)
-    quorum.start_node(lost)
+    quorum.launch(lost)
     wait_for_learner()
     assert members_after("quorum replace") == 3
-    quorum.start_learner()
+    quorum.launch(quorum.add(), "--join")
     wait_for_learner()
     checked = output(printed("hosts.md", "quorum add") + " --dry-run")
     assert [line.partition(" ")[0] for line in checked[:2]] == ["ok:"] * 2
@@ -77,14 +77,14 @@ def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum)
 
 
 @pytest.mark.slow
-def test_documented_compact_command_removes_vacant_leases(quorum: LocalQuorum) -> None:
+def test_documented_compact_command_removes_vacant_leases(quorum: Quorum) -> None:
     with blocking.connect(quorum.endpoints) as client:
         client.acquire("shop/once", "alice", duration="never").release()
     assert re.match(r"vacant leases: 1 before, 0 now; ", output(printed("cli.md", "quorum compact"))[-1])
 
 
 def test_documented_backup_keeps_the_previous_one_without_a_majority(
-    quorum: LocalQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    quorum: Quorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     backup = printed("cli.md", "declarations -o yaml")
     assert backup in "\n".join(output("leaderlease declarations --help"))
@@ -92,19 +92,19 @@ def test_documented_backup_keeps_the_previous_one_without_a_majority(
     before = (tmp_path / "declarations.yaml").read_text()
     assert "shop/x" in before
     for node in quorum.nodes[1:]:
-        quorum.kill(node)
+        node.kill()
     monkeypatch.setenv("LEADERLEASE_TIMEOUT", "1s")
     assert output(f"{backup} || echo failed", tmp_path)[-1] == "failed"
     assert (tmp_path / "declarations.yaml").read_text() == before
 
 
-def test_documented_run_example_passes_arguments_to_command(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_documented_run_example_passes_arguments_to_command(quorum: Quorum, tmp_path: Path) -> None:
     (tmp_path / "billing").symlink_to("/bin/echo")
     assert "--port 8080" in output(printed("run.md", "./billing"), tmp_path)
 
 
 def test_permanent_lock_of_a_killed_wrapper_stays_held_until_the_documented_revocation(
-    quorum: LocalQuorum, tmp_path: Path
+    quorum: Quorum, tmp_path: Path
 ) -> None:
     page, migrate = "permanent-locks.md", tmp_path / "migrate"
     migrate.write_text("#!/bin/sh\ntest $LEASE_TERM != 1 || exec kill -KILL $WRAPPER\necho until $LEASE_DEADLINE\n")
@@ -118,7 +118,7 @@ def test_permanent_lock_of_a_killed_wrapper_stays_held_until_the_documented_revo
 
 
 @pytest.mark.slow
-def test_sidecar_response_has_documented_fields(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_sidecar_response_has_documented_fields(quorum: Quorum, tmp_path: Path) -> None:
     """The test runs the documented command with only the port changed."""
     require(shutil.which("curl"), "no curl")
     (port,) = free_ports(1)

@@ -113,10 +113,10 @@ def test_loop_of_the_recipe_polls_again_after_a_loss(project: Project) -> None:
     work = "; import scheduled_job; scheduled_job.run(leader.lease)"
     project.deploy(LOOP, replace(LOOP.text, "  # before each act", work), replicas=1)
     job = until("a job runs", project.jobs)[0]
-    project.quorum.kill(project.quorum.nodes[0])
+    project.quorum.nodes[0].kill()
     assert project.outcome(job) == "lost"
     project.hold.unlink()
-    project.quorum.start_node(project.quorum.nodes[0])
+    project.quorum.launch(project.quorum.nodes[0])
     assert project.next_job(job).term > job.term
 
 
@@ -191,12 +191,12 @@ def test_job_stops_without_a_majority_and_runs_again_with_one(project: Project) 
     project.start_quorum(LEASE, SHORT_LEASE, 3)
     job = start_long_job(project, "uvicorn")
     for node in project.quorum.nodes[1:]:
-        project.quorum.kill(node)
+        node.kill()
     assert project.outcome(job) == "lost"
     project.check_serves(SERVERS["uvicorn"])
     project.hold.unlink()
     for node in project.quorum.nodes[1:]:
-        project.quorum.start_node(node)
+        project.quorum.launch(node)
     assert project.next_job(job).term > job.term
 
 
@@ -204,7 +204,7 @@ def test_job_stops_without_a_majority_and_runs_again_with_one(project: Project) 
 def test_job_and_leader_continue_when_their_node_is_killed(project: Project) -> None:
     project.start_quorum(LEASE, SHORT_LEASE, 3)
     job = start_long_job(project, "script")
-    project.quorum.kill(project.quorum.nodes[0])  # Clients use the first endpoint that answers.
+    project.quorum.nodes[0].kill()  # Clients use the first endpoint that answers.
     project.finish(job, after_s=2 * SHORT_LEASE_S)
     assert project.next_job(job).term == job.term
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE, SHORT_LEASE
 from support.manual import ROOT, block, example_program
+from support.processes import Quorum
 from support.program import Program, free_ports
 from support.proxies import dead_proxy
 from support.sidecars import Sidecar, Sidecars, ask
@@ -32,7 +32,7 @@ Start = Callable[..., tuple[Sidecar, Program]]
 def start(tmp_path: Path) -> Iterator[Start]:
     """Return a function that starts a sidecar for the lease ``billing`` together with an example program."""
     programs: list[Program] = []
-    with LocalQuorum(tmp_path / "quorum", 1) as nodes:
+    with Quorum(tmp_path / "quorum", 1) as nodes:
         sidecars = Sidecars(tmp_path, nodes.endpoints)
 
         def start_one(name: str, code: str, *arguments: str, duration: str = LONG_LEASE) -> tuple[Sidecar, Program]:
@@ -143,7 +143,7 @@ def test_example_says_that_its_sidecar_is_missing_and_works_once_it_runs(file: s
     }[file]
     address = f"127.0.0.1:{free_ports(1)[0]}"
     program, sidecar = Program("example", tmp_path / "example.log"), Program("sidecar", tmp_path / "sidecar.log")
-    with LocalQuorum(tmp_path / "quorum", 1) as nodes, ExitStack() as stack:
+    with Quorum(tmp_path / "quorum", 1) as nodes, ExitStack() as stack:
         stack.callback(program.kill)
         stack.callback(sidecar.kill)
         with blocking.connect(nodes.endpoints) as client:

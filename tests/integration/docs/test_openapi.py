@@ -15,9 +15,9 @@ import pytest
 import yaml
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
 from support.manual import DOCS, block
+from support.processes import Quorum
 from support.program import free_ports
 from support.sidecars import Reply, Sidecar, Sidecars, ask
 from support.waiting import PATIENCE_S, until
@@ -71,13 +71,13 @@ def check_events(stream: HTTPResponse, last: str, schema: str = "Event") -> None
 
 
 @pytest.fixture
-def quorum(tmp_path: Path) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path / "quorum", 1) as made:
+def quorum(tmp_path: Path) -> Iterator[Quorum]:
+    with Quorum(tmp_path / "quorum", 1) as made:
         yield made
 
 
 @pytest.fixture
-def sidecars(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
+def sidecars(quorum: Quorum, tmp_path: Path) -> Iterator[Sidecars]:
     with closing(Sidecars(tmp_path, quorum.endpoints)) as made:
         yield made
 
@@ -105,7 +105,7 @@ def test_every_route_and_method_is_documented(sidecars: Sidecars) -> None:
         check(reply, responses(path)["default"])
 
 
-def check_shards(quorum: LocalQuorum, sidecars: Sidecars, expect: Callable[..., Any]) -> None:
+def check_shards(quorum: Quorum, sidecars: Sidecars, expect: Callable[..., Any]) -> None:
     with blocking.connect(quorum.endpoints) as client:
         client.declare("test/queues", duration=LONG_LEASE, shards=1)
     owner = sidecars.start("owner", "queues", "--shards", "queues", "--app-port=none")
@@ -123,7 +123,7 @@ def check_shards(quorum: LocalQuorum, sidecars: Sidecars, expect: Callable[..., 
             check_events(stream, last="released", schema="ShardEvent")
 
 
-def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: Sidecars) -> None:
+def test_sidecars_give_every_documented_response(quorum: Quorum, sidecars: Sidecars) -> None:
     # sidecar/api/test_locks.py and test_jobs.py compare their answers with the document.
     paths = [path for path in METHODS if not path.startswith(("/v1/locks", "/v1/jobs"))]
     unseen = {(path, int(status)) for path in paths for status in responses(path) if status != "default"}
@@ -179,7 +179,7 @@ def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: 
     holder = until("a sidecar leads again", lambda: next(filter(Sidecar.is_leader, (standby, leader)), None))
     check_shards(quorum, sidecars, expect)
 
-    quorum.kill(quorum.nodes[0])
+    quorum.nodes[0].kill()
     with ThreadPoolExecutor() as pool:  # Each of these waits for a timeout.
         waiting = [
             pool.submit(expect, 202, holder.port, RELEASE, f"?term={holder.document()['term']}"),

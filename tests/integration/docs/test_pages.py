@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.tables import first_in_ci
 from unit.docs.test_pages import DOCS, example_ids
 
@@ -24,7 +24,7 @@ PROGRAMS = [(page, number, text) for page, number, text in example_ids() if page
 @pytest.fixture(scope="module")
 def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """Three real nodes that admit undeclared leases."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as quorum:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 3) as quorum:
         yield ",".join(quorum.endpoints)
 
 

@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 
 from leaderlease import LeaseRefused, blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.documented import type_in
 from support.durations import LONG_LEASE, SHORT_LEASE
 from support.manual import DOCS, block
+from support.processes import Quorum
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
 
@@ -134,7 +134,7 @@ def callers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callers
     """One node, because only the callers of one node are served strictly in order."""
     with ExitStack() as stack:
         threads = stack.enter_context(ThreadPoolExecutor(max_workers=2 * LIMIT))
-        quorum = stack.enter_context(LocalQuorum(tmp_path / "quorum", 1, auto_declare=False))
+        quorum = stack.enter_context(Quorum(tmp_path / "quorum", 1, auto_declare=False))
         monkeypatch.setenv("LEADERLEASE_ENDPOINTS", ",".join(quorum.endpoints))
         type_in(f"{DECLARE} --duration {LONG_LEASE}")
         client = stack.enter_context(blocking.connect())

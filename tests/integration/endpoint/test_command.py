@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.endpoints import LeaseEndpoints, code_of, declare
 from support.hanging import HangingFile
+from support.processes import Quorum
 from support.refusals import names
 from support.relay import Relay
 from support.sidecars import ask
@@ -32,26 +32,26 @@ _numbers = itertools.count()
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), auto_declare=False) as made:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
+    with Quorum(tmp_path_factory.mktemp("quorum"), auto_declare=False) as made:
         yield made
 
 
 @pytest.fixture
-def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+def client(quorum: Quorum) -> Iterator[blocking.Client]:
     with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as made:
         yield made
 
 
 @pytest.fixture
-def endpoints(quorum: LocalQuorum, tmp_path: Path) -> Iterator[LeaseEndpoints]:
+def endpoints(quorum: Quorum, tmp_path: Path) -> Iterator[LeaseEndpoints]:
     made = LeaseEndpoints(tmp_path, quorum.endpoints)
     yield made
     made.close()
 
 
 @pytest.fixture
-def lease(quorum: LocalQuorum) -> str:
+def lease(quorum: Quorum) -> str:
     name = f"test/lease-{next(_numbers)}"
     declare(quorum.endpoints, name, LONG)
     return name
@@ -92,7 +92,7 @@ def test_l9_holder_reads_the_same_lease_until_it_writes_again(endpoints: LeaseEn
 
 
 def test_l6_restarted_program_with_a_new_identity_waits_for_the_duration(
-    quorum: LocalQuorum, endpoints: LeaseEndpoints, lease: str
+    quorum: Quorum, endpoints: LeaseEndpoints, lease: str
 ) -> None:
     declare(quorum.endpoints, lease, Spec(3_000))
     endpoint = endpoints.start("pod", lease)
@@ -114,7 +114,7 @@ def test_l7_request_to_step_down_is_logged_and_ignored(
 
 @pytest.mark.parametrize("number", first_in_ci([signal.SIGTERM, signal.SIGKILL]))
 def test_l8_restarted_endpoint_continues_the_term_whatever_is_declared_by_then(
-    quorum: LocalQuorum, endpoints: LeaseEndpoints, client: blocking.Client, lease: str, number: int
+    quorum: Quorum, endpoints: LeaseEndpoints, client: blocking.Client, lease: str, number: int
 ) -> None:
     declare(quorum.endpoints, lease, Spec(600_000, replaces=lease))
     endpoint = endpoints.start("pod", lease, "--sealed", *NO_GRACE)
@@ -220,9 +220,7 @@ def test_second_signal_ends_the_grace_period_without_a_release(
     assert client.get(lease).state == "held"
 
 
-def test_l12_refusals_end_as_soon_as_the_declaration_is_repaired(
-    quorum: LocalQuorum, endpoints: LeaseEndpoints
-) -> None:
+def test_l12_refusals_end_as_soon_as_the_declaration_is_repaired(quorum: Quorum, endpoints: LeaseEndpoints) -> None:
     lease = "test/repaired"
     endpoint = endpoints.start("pod", lease)
     for spec, wanted, what in [
@@ -240,7 +238,7 @@ def test_l12_refusals_end_as_soon_as_the_declaration_is_repaired(
 
 
 def test_l21_sealed_endpoint_claims_only_under_a_declaration_that_is_open_for_its_lease(
-    quorum: LocalQuorum, endpoints: LeaseEndpoints, lease: str
+    quorum: Quorum, endpoints: LeaseEndpoints, lease: str
 ) -> None:
     endpoint = endpoints.start("pod", lease, "--sealed", serve_as="kube-system/ours")
     endpoint.until_answer((403, "NotOpen"), "a")
@@ -252,14 +250,14 @@ def test_l21_sealed_endpoint_claims_only_under_a_declaration_that_is_open_for_it
 
 @pytest.mark.slow
 def test_l11_endpoint_without_a_majority_is_ready_and_answers_with_the_reason(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path / "quorum", 1) as quorum:
+    with Quorum(tmp_path / "quorum", 1) as quorum:
         endpoints = LeaseEndpoints(tmp_path, quorum.endpoints)
         try:
             leader = endpoints.start("leader", "test/automatic")
             term = leader.until_accepted("a", 2)
             with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
                 assert client.get("test/automatic").duration_ms == 3_000
-            quorum.kill(quorum.nodes[0])
+            quorum.nodes[0].kill()
             assert code_of(leader.put("a", 2)) == (409, "NoMajority")
 
             late = endpoints.start("late", "test/automatic")
@@ -269,16 +267,14 @@ def test_l11_endpoint_without_a_majority_is_ready_and_answers_with_the_reason(tm
             until("the lease is lost", lambda: leader.holder() == "leaderlease/unknown")
             late.kill()
 
-            quorum.start_node(quorum.nodes[0])
+            quorum.launch(quorum.nodes[0])
             assert leader.until_accepted("a", 2) > term
         finally:
             endpoints.close()
 
 
 @pytest.mark.slow
-def test_endpoint_reports_nodes_that_answer_too_late_for_a_read(
-    quorum: LocalQuorum, tmp_path: Path, lease: str
-) -> None:
+def test_endpoint_reports_nodes_that_answer_too_late_for_a_read(quorum: Quorum, tmp_path: Path, lease: str) -> None:
     """The program then sees a holder and never writes, so no refusal would explain why nobody leads."""
     with Relay(quorum.endpoints) as relay, contextlib.closing(LeaseEndpoints(tmp_path, relay.endpoints)) as endpoints:
         endpoint = endpoints.start("pod", lease)
@@ -337,7 +333,7 @@ def test_l14_invalid_option_exits_with_2(options: tuple[str, ...], what: tuple[s
     names(ran.stderr, *what)
 
 
-def test_kubeconfig_of_another_program_is_not_overwritten(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_kubeconfig_of_another_program_is_not_overwritten(quorum: Quorum, tmp_path: Path) -> None:
     path = tmp_path / "config"
     path.write_text("current-context: production\n")
     ran = run("--lease", "a/b", "--endpoints", quorum.endpoints[0], "--write-kubeconfig", str(path))

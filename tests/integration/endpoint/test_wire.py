@@ -14,7 +14,6 @@ import pytest
 from kubernetes import client, config
 
 from leaderlease.endpoint.http.server import BODY_BYTES_MAX
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, declare
 from support.lease_bodies import (
@@ -31,6 +30,7 @@ from support.lease_bodies import (
     VERSION,
     field,
 )
+from support.processes import Quorum
 from support.sidecars import ask
 from support.waiting import PATIENCE_S, until
 
@@ -40,13 +40,13 @@ _numbers = itertools.count()
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as made:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as made:
         yield made
 
 
 @contextlib.contextmanager
-def _started(quorum: LocalQuorum, folder: Path) -> Iterator[LeaseEndpoint]:
+def _started(quorum: Quorum, folder: Path) -> Iterator[LeaseEndpoint]:
     """Run an endpoint whose lease neither expires nor finishes closing during a test."""
     lease = f"shop/wire-{next(_numbers)}"
     declare(quorum.endpoints, lease, Spec(600_000))
@@ -55,13 +55,13 @@ def _started(quorum: LocalQuorum, folder: Path) -> Iterator[LeaseEndpoint]:
 
 
 @pytest.fixture
-def free(quorum: LocalQuorum, tmp_path: Path) -> Iterator[LeaseEndpoint]:
+def free(quorum: Quorum, tmp_path: Path) -> Iterator[LeaseEndpoint]:
     with _started(quorum, tmp_path) as endpoint:
         yield endpoint
 
 
 @pytest.fixture(scope="module")
-def claimed(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LeaseEndpoint]:
+def claimed(quorum: Quorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LeaseEndpoint]:
     with _started(quorum, tmp_path_factory.mktemp("claimed")) as endpoint:
         endpoint.until_accepted(HOLDER, 15)
         yield endpoint

@@ -7,18 +7,18 @@ import pytest
 
 import leaderlease
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.waiting import PATIENCE_S, until_answer, until_candidate
 
 LEASE = "shop/billing"
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """Three nodes with auto-declare disabled."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), auto_declare=False) as found:
+    with Quorum(tmp_path_factory.mktemp("quorum"), auto_declare=False) as found:
         yield found
 
 
@@ -31,7 +31,7 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
     ],
 )
 async def test_waiting_candidate_is_rejected_when_lease_declaration_no_longer_admits_it(
-    quorum: LocalQuorum, change: dict[str, object] | None, what: str
+    quorum: Quorum, change: dict[str, object] | None, what: str
 ) -> None:
     """The candidate is rejected immediately, and the current holder keeps its lease."""
     async with (
@@ -54,7 +54,7 @@ async def test_waiting_candidate_is_rejected_when_lease_declaration_no_longer_ad
         await lease.release()
 
 
-async def test_waiting_candidate_gets_the_new_duration_after_the_lease_is_redeclared(quorum: LocalQuorum) -> None:
+async def test_waiting_candidate_gets_the_new_duration_after_the_lease_is_redeclared(quorum: Quorum) -> None:
     async with (
         leaderlease.connect(quorum.endpoints[0]) as first,
         leaderlease.connect(quorum.endpoints[1]) as second,

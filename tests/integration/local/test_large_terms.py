@@ -8,8 +8,8 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.cli import main
-from leaderlease.local.quorum import LocalQuorum
 from support.manual import blocks
+from support.processes import Quorum
 from support.stored import until_stored
 
 START = 1 << 40
@@ -20,7 +20,7 @@ def test_documented_command_raises_the_next_term_above_a_given_number(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options = ("--era", "1", "--longest-grant", "0")
-    with LocalQuorum(tmp_path, 1, options=options) as quorum, blocking.connect(quorum.endpoints) as client:
+    with Quorum(tmp_path, 1, options=options) as quorum, blocking.connect(quorum.endpoints) as client:
 
         def run(command: str, code: int = 0) -> str:
             assert main([*shlex.split(command)[1:], "--endpoints", quorum.endpoints[0]]) == code

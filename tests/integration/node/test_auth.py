@@ -12,12 +12,12 @@ import pytest
 import trustme
 
 import leaderlease
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import PEER
 from support import messages as said
 from support.certificates import issue_files
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.refusals import raises
 from support.waiting import PATIENCE_S
 from support.wrappers import Runs, next_line
@@ -33,7 +33,7 @@ class Secured:
         self.cert, self.key, self.ca = issue_files(trustme.CA(), directory, "127.0.0.1", "localhost")
         files = ("--tls-cert", str(self.cert), "--tls-key", str(self.key), "--tls-ca", str(self.ca))
         options = (*files, "--auth", "tokens", *options)
-        self.quorum = LocalQuorum(directory / "nodes", 3, auto_declare=False, options=options)
+        self.quorum = Quorum(directory / "nodes", 3, auto_declare=False, options=options)
 
     def admin(self) -> leaderlease.Client:
         """Return an administrator client that authenticates with a TLS certificate."""
@@ -107,9 +107,9 @@ async def test_token_verification_keys_survive_restart_of_all_nodes(secured: Sec
         await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
         await admin.declare("shop/again", duration=LONG_LEASE)
     for node in secured.quorum.nodes:
-        secured.quorum.kill(node)
+        node.kill()
     for node in secured.quorum.nodes:
-        secured.quorum.start_node(node)
+        secured.quorum.launch(node)
     secured.quorum.wait_ready()
     async with secured.pod(token(now_s=time.time())) as pod:
         assert await pod.acquire("shop/again", "billing-1", timeout=PATIENCE_S)

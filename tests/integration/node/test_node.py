@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from leaderlease.errors import InvariantViolated, WrongDirectory
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
 from support.bare import bare_server
 from support.nodes import CLUSTER, Cluster
+from support.processes import Quorum
 from support.waiting import until, until_async
 
 OTHER_CLUSTER = "00000000-0000-4000-8000-000000000002"
@@ -123,15 +123,15 @@ async def test_node_rejects_new_clients_when_full_or_shutting_down() -> None:
 
 
 def test_node_logs_once_that_it_has_lost_its_majority_and_once_that_it_is_back(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 3) as quorum:
+    with Quorum(tmp_path, 3) as quorum:
         last, *others = quorum.nodes
 
         def said() -> list[str]:
             return [line for line in last.log.read_text().splitlines() if "majority" in line]
 
         for node in others:
-            quorum.kill(node)
+            node.kill()
         until("the loss is logged", lambda: "1 of 3" in "".join(said()))
-        quorum.start_node(others[0])
+        quorum.launch(others[0])
         until("the return is logged", lambda: "again" in said()[-1])
         assert len(said()) == 2

@@ -18,25 +18,25 @@ from msgspec.structs import replace
 
 import leaderlease
 from leaderlease.base.http.messages import HttpError, Request
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from leaderlease.node.web import Web
 from support.certificates import issue_files
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.program import free_ports
 from support.refusals import names
 from support.waiting import PATIENCE_S, until, until_async
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         until("the first node knows that all are connected", lambda: read(made, "/v1/quorum")["can_lose"] == 1)
         yield made
 
 
-def fetch(quorum: LocalQuorum, path: str) -> tuple[int, str]:
+def fetch(quorum: Quorum, path: str) -> tuple[int, str]:
     """Send a GET request to the first node and return the status and body."""
     try:
         with urllib.request.urlopen(
@@ -58,12 +58,12 @@ def readiness(port: int) -> str:
         connection.close()
 
 
-def read(quorum: LocalQuorum, path: str) -> Any:
+def read(quorum: Quorum, path: str) -> Any:
     """Send a GET request and return the parsed JSON body."""
     return json.loads(fetch(quorum, path)[1])
 
 
-def test_healthy_node_passes_all_liveness_and_readiness_checks(quorum: LocalQuorum) -> None:
+def test_healthy_node_passes_all_liveness_and_readiness_checks(quorum: Quorum) -> None:
     assert fetch(quorum, "/livez") == (200, "ok\n")
     assert fetch(quorum, "/readyz") == (200, "ok\n")
     status, body = fetch(quorum, "/readyz?verbose")
@@ -164,7 +164,7 @@ async def test_port_beyond_loopback_shows_keys_and_holders_only_if_access_is_ope
     assert [(status, "doctor" in body or "patients/ann" in body) for status, body in others] == [(200, False)] * 6
 
 
-def test_quorum_endpoint_returns_json_objects_with_named_fields(quorum: LocalQuorum) -> None:
+def test_quorum_endpoint_returns_json_objects_with_named_fields(quorum: Quorum) -> None:
     """The response must not expose wire format details such as positional arrays or request IDs."""
     found = read(quorum, "/v1/quorum")
     assert "request" not in found
@@ -177,7 +177,7 @@ def test_quorum_endpoint_returns_json_objects_with_named_fields(quorum: LocalQuo
     )
 
 
-async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: LocalQuorum) -> None:
+async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: Quorum) -> None:
     """Listing uses one node's data, and fetching one lease uses a quorum read. The metrics omit the nonce too (H19)."""
     async with (
         leaderlease.connect(quorum.endpoints) as client,
@@ -210,14 +210,14 @@ async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: LocalQuorum) -
     ],
 )
 def test_request_for_an_unknown_or_invalid_resource_returns_a_descriptive_error(
-    quorum: LocalQuorum, path: str, status: int, what: str
+    quorum: Quorum, path: str, status: int, what: str
 ) -> None:
     found, body = fetch(quorum, path)
     assert found == status
     assert what in body
 
 
-def test_lease_endpoint_rejects_write_methods(quorum: LocalQuorum) -> None:
+def test_lease_endpoint_rejects_write_methods(quorum: Quorum) -> None:
     port = quorum.nodes[0].http_port
     for method in ("POST", "PUT", "DELETE"):
         request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/leases/shop/billing", b"{}", method=method)
@@ -238,7 +238,7 @@ def test_lease_endpoint_rejects_write_methods(quorum: LocalQuorum) -> None:
     ],
 )
 def test_membership_endpoint_rejects_requests_with_invalid_headers_or_body(
-    quorum: LocalQuorum, host: str, kind: str, body: dict[str, Any], status: int, what: str
+    quorum: Quorum, host: str, kind: str, body: dict[str, Any], status: int, what: str
 ) -> None:
     """The checks on the Host and Content-Type headers prevent a web page from sending this request."""
     connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=PATIENCE_S)
@@ -255,11 +255,11 @@ def test_membership_endpoint_rejects_requests_with_invalid_headers_or_body(
 
 @pytest.mark.parametrize("query", ["_=1", "_", "=", "limit=5&watch=", "Prefix=x", "%ff=%00"])
 @pytest.mark.parametrize("path", ["/", "/livez", "/readyz", "/metrics", "/v1/quorum", "/v1/members", "/v1/leases"])
-def test_unknown_query_parameters_are_ignored(quorum: LocalQuorum, path: str, query: str) -> None:
+def test_unknown_query_parameters_are_ignored(quorum: Quorum, path: str, query: str) -> None:
     assert fetch(quorum, f"{path}?{query}")[0] == 200
 
 
-async def test_prefix_filter_still_applies_with_unknown_parameter(quorum: LocalQuorum) -> None:
+async def test_prefix_filter_still_applies_with_unknown_parameter(quorum: Quorum) -> None:
     async with (
         leaderlease.connect(quorum.endpoints) as client,
         client.lead("one/a", "x", duration=LONG_LEASE),
@@ -271,7 +271,7 @@ async def test_prefix_filter_still_applies_with_unknown_parameter(quorum: LocalQ
 
 
 @pytest.mark.parametrize(("query", "status"), [("dry_run=true", 400), ("dryRun=All", 400), ("_=1", 200)])
-def test_membership_change_rejects_dry_run_query_parameter(quorum: LocalQuorum, query: str, status: int) -> None:
+def test_membership_change_rejects_dry_run_query_parameter(quorum: Quorum, query: str, status: int) -> None:
     """A dry run can only be requested in the body, so ignoring the query parameter would apply a real change."""
     connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=PATIENCE_S)
     try:

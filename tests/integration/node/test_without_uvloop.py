@@ -14,8 +14,8 @@ import pytest
 import trustme
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.certificates import issue_files
+from support.processes import Quorum
 from support.waiting import PATIENCE_S, until
 
 EXTRA = "leaderlease[node]"
@@ -40,9 +40,9 @@ def test_nodes_with_tls_survive_a_crash_stop_cleanly_and_name_the_extra_once(tmp
     authority.configure_trust(tls)
     cert, key, ca = issue_files(authority, tmp_path / "tls")
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca))
-    with LocalQuorum(tmp_path, options=options) as quorum, blocking.connect(quorum.endpoints, tls=tls) as client:
+    with Quorum(tmp_path, options=options) as quorum, blocking.connect(quorum.endpoints, tls=tls) as client:
         first = client.acquire("test/loop", "alice", duration="10m", timeout=PATIENCE_S)
-        quorum.kill(quorum.nodes[0])
+        quorum.nodes[0].kill()
         first.release()
         with client.acquire("test/loop", "bob", duration="10m", timeout=PATIENCE_S) as second:
             assert second.term == first.term + 1
@@ -55,7 +55,7 @@ def test_nodes_with_tls_survive_a_crash_stop_cleanly_and_name_the_extra_once(tmp
 
 def test_node_warns_of_an_old_uvloop(tmp_path: Path, uvloop: Path) -> None:
     uvloop.write_text("__version__ = '0.22.1'")
-    with LocalQuorum(tmp_path, 1, options=("--log-level", "error")) as quorum:
+    with Quorum(tmp_path, 1, options=("--log-level", "error")) as quorum:
         [line] = until("the warning", lambda: _advice(quorum.nodes[0].log))
     assert "warning" in line
     assert "0.22.1" in line
@@ -63,7 +63,7 @@ def test_node_warns_of_an_old_uvloop(tmp_path: Path, uvloop: Path) -> None:
 
 def test_node_without_free_descriptors_does_not_flood_its_log_and_serves_again(tmp_path: Path) -> None:
     """After a failed accept, asyncio goes on with as many as the backlog, and logs a traceback for each."""
-    with LocalQuorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as connected:
+    with Quorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as connected:
         [node] = quorum.nodes
         connected.status()
         limits = resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE)

@@ -12,10 +12,10 @@ from functools import partial
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.dashboard import CHART_FILES
 from support.durations import SHORT_LEASE
 from support.endpoints import LeaseEndpoints
+from support.processes import Quorum
 from support.prometheus import Prometheus
 from support.sidecars import Sidecars
 
@@ -60,7 +60,7 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
     """
     folder = tmp_path_factory.mktemp("observed")
     with (
-        LocalQuorum(folder / "quorum", 3) as quorum,
+        Quorum(folder / "quorum", 3) as quorum,
         contextlib.closing(Sidecars(folder, quorum.endpoints)) as sidecars,
         contextlib.closing(Sidecars(tmp_path_factory.mktemp("other"), quorum.endpoints)) as others,
         contextlib.closing(LeaseEndpoints(folder, quorum.endpoints)) as endpoints,

@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from jwt.algorithms import ECAlgorithm
 
 import leaderlease
-from leaderlease.local.quorum import LocalQuorum
 from support import panels
 from support.certificates import issue_files
 from support.dashboard import CHART_FILES
+from support.processes import Quorum
 from support.prometheus import Prometheus
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
@@ -45,7 +45,7 @@ async def _declare_as_a_pod(endpoints: list[str], cert: str, key: str, ca: str) 
 def test_panels_show_clock_rates_a_forbidden_request_and_an_alert(tmp_path: Path) -> None:
     cert, key, ca = map(str, issue_files(trustme.CA(), tmp_path))
     options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, "--auth", "tokens")
-    with LocalQuorum(tmp_path / "quorum", 3, options=options) as quorum, contextlib.ExitStack() as stack:
+    with Quorum(tmp_path / "quorum", 3, options=options) as quorum, contextlib.ExitStack() as stack:
         targets = {node.http_port: {"quorum": "default", "pod": node.name} for node in quorum.nodes}
         prometheus = Prometheus(tmp_path, {**targets}, CHART_FILES / "rules.yaml")
         stack.callback(prometheus.stop)
@@ -57,6 +57,6 @@ def test_panels_show_clock_rates_a_forbidden_request_and_an_alert(tmp_path: Path
         see("rate(leaderlease_requests_refused_total[1m])")
         see("count_over_time(leaderlease_clock_rate_error_ppm[1m]) >= 4")
         for node in quorum.nodes[1:]:
-            quorum.kill(node)
+            node.kill()
         see('ALERTS{alertname="LeaderLeaseQuorumLost", alertstate="firing"}')
         assert panels.faults(prometheus, {"quorum": ["default"]}, panels.is_rare) == []

@@ -16,10 +16,10 @@ from typing import Any
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support import dashboard, panels
 from support.dashboard import FIRING, LEADERS, TOLERANCE, Shown
 from support.durations import SHORT_LEASE
+from support.processes import Quorum
 from support.prometheus import Prometheus
 from support.sidecars import Sidecars
 from support.staged import alertmanager, happenings, instruments
@@ -278,7 +278,7 @@ def test_real_prometheus_agrees_with_the_row_of_a_lost_majority(tmp_path: Path) 
     """Real processes and a real Prometheus stand in for virtual time and promtool. The alert takes 30 s."""
     row = TABLE["a lost majority"]
     with (
-        LocalQuorum(tmp_path / "quorum", 3) as quorum,
+        Quorum(tmp_path / "quorum", 3) as quorum,
         contextlib.closing(Sidecars(tmp_path, quorum.endpoints)) as sidecars,
         contextlib.ExitStack() as stack,
     ):
@@ -297,7 +297,7 @@ def test_real_prometheus_agrees_with_the_row_of_a_lost_majority(tmp_path: Path) 
         prometheus.until("the sidecar leads", partial(ask, f"sum(leaderlease_is_leader) == {len(LEASES)}"))
         prometheus.until("the first row is green", partial(first_row_is_true, TABLE["healthy and idle"]))
         for node in quorum.nodes[1:]:
-            quorum.kill(node)
+            node.kill()
         prometheus.until("the first row is red", partial(first_row_is_true, row), 30 + PATIENCE_S)
         # An alert that would page later is pending by now.
         critical = 'ALERTS{severity="critical"}'

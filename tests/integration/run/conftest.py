@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support.holder_fixtures import nodes, own_nodes, quorum, recipes, runs, sidecars, virtual_time
+from support.processes import Quorum
 from support.singletons import wrapper_copy
 from support.wrappers import Runs, signal_nodes
 
@@ -16,6 +16,6 @@ __all__ = ["nodes", "own_nodes", "quorum", "recipes", "runs", "sidecars", "virtu
 @pytest.fixture
 def paused(runs: Runs, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[], None]]:
     """A function that pauses the quorum. The test's wrappers get their own, because a long pause stops a node."""
-    with LocalQuorum(tmp_path_factory.mktemp("paused"), 1) as runs.quorum:
+    with Quorum(tmp_path_factory.mktemp("paused"), 1) as runs.quorum:
         yield lambda: signal_nodes(runs.quorum, signal.SIGSTOP)
-        runs.quorum.kill(runs.quorum.nodes[0])
+        runs.quorum.nodes[0].kill()

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.refusals import names
 from support.tables import first_in_ci
 from support.waiting import PATIENCE_S
@@ -64,7 +64,7 @@ def test_nested_run_is_detected_even_if_the_environment_is_cleared(
 
 
 @pytest.mark.slow
-def test_nested_run_may_ask_for_same_lease_name_in_another_cluster(runs: Runs, nodes: LocalQuorum) -> None:
+def test_nested_run_may_ask_for_same_lease_name_in_another_cluster(runs: Runs, nodes: Quorum) -> None:
     elsewhere = Runs(nodes, runs.lease, runs.directory)
     try:
         holder = elsewhere.start(*SHELL, "echo ready; exec sleep 300", options=("--identity", "alice"))

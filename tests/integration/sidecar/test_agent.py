@@ -13,11 +13,10 @@ from typing import Any
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.commands import Ran
 from support.durations import LONG_LEASE, SHORT_LEASE, SHORT_LEASE_S
-from support.processes import boot_ms
+from support.processes import Quorum, boot_ms
 from support.refusals import refused
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
@@ -227,7 +226,7 @@ def test_sidecar_holds_and_reports_multiple_leases(sidecars: Sidecars) -> None:
 @pytest.mark.slow
 def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None:
     with (
-        LocalQuorum(tmp_path / "quorum", 3) as quorum,
+        Quorum(tmp_path / "quorum", 3) as quorum,
         contextlib.closing(Sidecars(tmp_path, quorum.endpoints)) as sidecars,
     ):
         leader = sidecars.start("pod-a", "lonely", *SHORT, "--stale-after", "2")
@@ -235,7 +234,7 @@ def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None
         standby = sidecars.start("pod-b", "lonely", *SHORT, "--stale-after", "2")
         until("the standby knows who leads", lambda: standby.document()["leader"] == "pod-a")
         for node in quorum.nodes:
-            quorum.kill(node)
+            node.kill()
         stopped_ms = boot_ms()
         asked_ms = stopped_ms
         while leader.ask("GET", "/leader").status == 200:
@@ -247,7 +246,7 @@ def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None
             assert sidecar.ask("GET", "/readyz").status == 200
         leader.until_file(is_leader=False)
         for node in quorum.nodes:
-            quorum.start_node(node)
+            quorum.launch(node)
         quorum.wait_ready()
         until("somebody leads again", lambda: leader.is_leader() or standby.is_leader())
         assert max(leader.document()["term"], standby.document()["term"]) > term
@@ -318,9 +317,7 @@ def test_identity_and_namespace_default_to_downward_api_variables(sidecars: Side
     assert found["valid_until_boottime_ms"] < boot_ms() + 3_000, "the default duration is 3 s"
 
 
-def test_holder_refuses_to_step_down_from_a_paused_lease_but_releases_it(
-    sidecars: Sidecars, nodes: LocalQuorum
-) -> None:
+def test_holder_refuses_to_step_down_from_a_paused_lease_but_releases_it(sidecars: Sidecars, nodes: Quorum) -> None:
     with blocking.connect(nodes.endpoints) as client:
         client.declare("test/paused", duration=LONG_LEASE)
         holder = sidecars.start("pod-a", "paused", "--duration", "7s")

@@ -13,12 +13,12 @@ import pytest
 
 import leaderlease.blocking
 from leaderlease.conventions.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.sidecar.liveness import is_listening
 from support import messages as said
 from support.application import Application
 from support.durations import SHORT_LEASE
 from support.prerequisites import require
+from support.processes import Quorum
 from support.sidecars import Sidecar, Sidecars
 from support.tables import first_in_ci
 from support.vanishing import contents, open_files
@@ -58,7 +58,7 @@ def _deadline_s(sidecar: Sidecar) -> float:
     return asked + sidecar.document()["remaining_ms"] / 1000
 
 
-def _holder(nodes: LocalQuorum, lease: str) -> str:
+def _holder(nodes: Quorum, lease: str) -> str:
     with leaderlease.blocking.connect(nodes.endpoints) as client:
         holder = client.get(f"test/{lease}").holder
     return "" if holder is None else holder.name
@@ -93,9 +93,7 @@ def test_capped_deadline_in_the_leader_file_keeps_advancing_between_renewals(sid
 
 
 @pytest.mark.slow
-def test_restarted_sidecar_waits_for_application_to_release_permanent_lock(
-    sidecars: Sidecars, nodes: LocalQuorum
-) -> None:
+def test_restarted_sidecar_waits_for_application_to_release_permanent_lock(sidecars: Sidecars, nodes: Quorum) -> None:
     first, second = _pair(sidecars, "awaited", "--step-down-grace", "0", shared=("--duration", "never"))
     first.ask("POST", "/v1/leases/awaited/step-down")
     first.kill()
@@ -116,7 +114,7 @@ def test_unwritable_leader_file_is_removed_before_lease_is_released(sidecars: Si
 
 @pytest.mark.slow
 def test_terminating_pod_keeps_lease_until_application_exits_if_draining_is_enabled(
-    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
+    sidecars: Sidecars, nodes: Quorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
     options = ("--drain", f"tcp://127.0.0.1:{application.port}", "--max-remaining", "0.5", "--step-down-grace", "2")
@@ -180,7 +178,7 @@ def test_h23_pod_with_init_containers_releases_early_only_if_its_application_had
 
 
 def test_h23_port_that_is_open_at_sigterm_shows_that_the_application_still_works(
-    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
+    sidecars: Sidecars, nodes: Quorum, applications: Callable[..., Application]
 ) -> None:
     """The application then closes its port, which is no proof. The deadline is too far away to wait for."""
     application = applications().start()
@@ -238,7 +236,7 @@ def test_ipv6_listener_counts_as_open_port(applications: Callable[..., Applicati
 
 @pytest.mark.slow
 def test_sidecar_hands_over_the_lease_after_the_application_closes_its_port(
-    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
+    sidecars: Sidecars, nodes: Quorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
     first, second = _pair(
@@ -304,7 +302,7 @@ def test_permanent_lock_is_not_released_when_application_crashes(
 
 @pytest.mark.slow
 def test_next_holder_waits_for_lock_delay_after_application_crash(
-    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
+    sidecars: Sidecars, nodes: Quorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     with leaderlease.blocking.connect(nodes.endpoints) as client:
         client.declare("test/delayed", duration=SHORT_LEASE, lock_delay="2s")
@@ -348,7 +346,7 @@ def test_restarted_sidecar_keeps_term_when_lock_file_was_deleted(
 
 
 def test_draining_sidecar_keeps_the_lease_while_the_application_holds_the_lock_file(
-    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
+    sidecars: Sidecars, nodes: Quorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock, application = tmp_path / "app.lock", applications()
     options = ("--lock-file", str(lock), "--drain", f"tcp://127.0.0.1:{application.port}", "--drain-timeout", "1")
@@ -362,7 +360,7 @@ def test_draining_sidecar_keeps_the_lease_while_the_application_holds_the_lock_f
 
 
 def test_h23_deleted_pod_hands_over_only_when_the_application_frees_the_lock_file(
-    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
+    sidecars: Sidecars, nodes: Quorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
     options = ("--lock-file", str(lock), "--max-remaining", "0.5", "--step-down-grace", "0")
@@ -381,7 +379,7 @@ def test_h23_deleted_pod_hands_over_only_when_the_application_frees_the_lock_fil
 
 
 def test_sidecar_does_not_release_lease_on_sigterm_while_lock_file_is_held(
-    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
+    sidecars: Sidecars, nodes: Quorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
     first, _ = _pair(sidecars, "alive", "--lock-file", str(lock), "--drain-timeout", "1")
@@ -420,7 +418,7 @@ def test_app_port_variable_is_ignored_if_it_contains_kubernetes_service_url(side
 
 @pytest.mark.parametrize("label", ["", "false"])
 def test_sidecar_in_pod_without_injection_label_starts_but_does_not_campaign(
-    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path, label: str
+    sidecars: Sidecars, nodes: Quorum, tmp_path: Path, label: str
 ) -> None:
     """A copy of a pod has neither the injection label nor the CA annotation, so its CA file is empty."""
     (tmp_path / "ca.crt").touch()

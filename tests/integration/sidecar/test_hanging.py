@@ -16,12 +16,11 @@ from pathlib import Path
 import pytest
 
 import leaderlease.blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.application import Application
 from support.durations import LONG_LEASE, SHORT_LEASE, SHORT_LEASE_S
 from support.hanging import HangingFile
 from support.pipes import Pipe
-from support.processes import boot_ms
+from support.processes import Quorum, boot_ms
 from support.program import free_ports
 from support.sidecars import Sidecar, Sidecars, ask
 from support.tables import first_in_ci
@@ -70,12 +69,12 @@ def _lead(sidecars: Sidecars, lease: str, *options: str) -> Sidecar:
     return sidecar
 
 
-def _is_held(nodes: LocalQuorum, name: str) -> bool:
+def _is_held(nodes: Quorum, name: str) -> bool:
     with leaderlease.blocking.connect(nodes.endpoints) as client:
         return bool(client.verify(name, 1))
 
 
-def _renews(nodes: LocalQuorum, name: str) -> None:
+def _renews(nodes: Quorum, name: str) -> None:
     """Wait for longer than the short lease duration, then assert that term 1 is still current."""
     end_s = time.monotonic() + SHORT_LEASE_S + 0.2
     until("the time has passed", lambda: time.monotonic() > end_s)
@@ -87,7 +86,7 @@ def _renews(nodes: LocalQuorum, name: str) -> None:
 
 @pytest.mark.slow
 def test_sidecar_renews_lease_and_serves_requests_while_file_writes_hang(
-    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
+    sidecars: Sidecars, nodes: Quorum, hang: Hang
 ) -> None:
     sidecar = _lead(sidecars, "files", *SHORT)
     files = [hang(_file(sidecar)), hang(_record(sidecar, "files"))]
@@ -103,7 +102,7 @@ def test_sidecar_renews_lease_and_serves_requests_while_file_writes_hang(
 
 @pytest.mark.slow
 def test_sidecar_renews_lease_and_exits_while_checks_of_port_and_lock_file_hang(
-    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
+    sidecars: Sidecars, nodes: Quorum, tmp_path: Path
 ) -> None:
     (tmp_path / "sitecustomize.py").write_text(HANGING_CHECKS)
     watched = ("--lock-file", str(tmp_path / "lock"), "--app-port", str(free_ports(1)[0]))
@@ -117,7 +116,7 @@ def test_sidecar_renews_lease_and_exits_while_checks_of_port_and_lock_file_hang(
 
 
 def test_h23_lease_is_not_released_on_shutdown_while_leader_file_still_reports_leadership(
-    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
+    sidecars: Sidecars, nodes: Quorum, hang: Hang
 ) -> None:
     with contextlib.closing(Application().start()) as application:
         sidecar = _lead(sidecars, "exit", *LONG, "--drain", f"tcp://127.0.0.1:{application.port}")
@@ -129,7 +128,7 @@ def test_h23_lease_is_not_released_on_shutdown_while_leader_file_still_reports_l
 
 @pytest.mark.slow
 def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
-    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
+    sidecars: Sidecars, nodes: Quorum, hang: Hang
 ) -> None:
     sidecar = _lead(sidecars, "deadline", *LONG, "--max-remaining", "2s", "--step-down-grace", "0")
     file = hang(_file(sidecar))
@@ -144,7 +143,7 @@ def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
 @pytest.mark.slow
 @pytest.mark.parametrize("proof", ["release", "lock file"])
 def test_lease_is_released_as_soon_as_a_slow_write_of_the_leader_file_completes(
-    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, tmp_path: Path, proof: str
+    sidecars: Sidecars, nodes: Quorum, hang: Hang, tmp_path: Path, proof: str
 ) -> None:
     """If the sidecar waited for the deadline instead, a slow disk would delay the next holder by ten minutes."""
     lease, lock = f"slow-{len(proof)}", tmp_path / "lock"
@@ -167,7 +166,7 @@ def test_lease_is_released_as_soon_as_a_slow_write_of_the_leader_file_completes(
 
 @pytest.mark.parametrize("duration", first_in_ci(["10m", "never"]))
 def test_h18_release_request_is_not_sent_until_it_is_recorded_on_disk(
-    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, duration: str
+    sidecars: Sidecars, nodes: Quorum, hang: Hang, duration: str
 ) -> None:
     """Without the record, a restarted sidecar could resume a lease whose release request is still in flight."""
     lease = f"mark-{duration}"

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE, SHORT_LEASE
+from support.processes import Quorum
 from support.refusals import names
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
@@ -30,7 +30,7 @@ def _declare(endpoints: Sequence[str], lease: str, **fields: Any) -> None:
     asyncio.run(declared())
 
 
-def _at(nodes: LocalQuorum, number: int) -> tuple[str, ...]:
+def _at(nodes: Quorum, number: int) -> tuple[str, ...]:
     """Return the options for a sidecar that tries node ``number`` first."""
     endpoints = nodes.endpoints[number:] + nodes.endpoints[:number]
     return ("--endpoints", ",".join(endpoints), *QUICK_HANDOVER)
@@ -41,7 +41,7 @@ def _waits(sidecar: Sidecar, leader: str) -> None:
 
 
 @pytest.mark.slow
-def test_highest_priority_candidate_is_elected_after_leader_crash(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_highest_priority_candidate_is_elected_after_leader_crash(nodes: Quorum, sidecars: Sidecars) -> None:
     """Each candidate waits at a different node."""
     _declare(nodes.endpoints, "crash", duration=SHORT_LEASE, preference="Priority")
     first = sidecars.start("pod-a", "crash", *_at(nodes, 0), "--priority", "9")
@@ -55,7 +55,7 @@ def test_highest_priority_candidate_is_elected_after_leader_crash(nodes: LocalQu
     assert best.until_leader()["term"] == term + 1
 
 
-def test_leader_steps_down_when_pod_with_lower_ordinal_joins(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_leader_steps_down_when_pod_with_lower_ordinal_joins(nodes: Quorum, sidecars: Sidecars) -> None:
     _declare(nodes.endpoints, "ordinal", duration=LONG_LEASE, preference="Ordinal")
     second = sidecars.start("db-1", "ordinal", *_at(nodes, 0))
     term = second.until_leader()["term"]
@@ -67,7 +67,7 @@ def test_leader_steps_down_when_pod_with_lower_ordinal_joins(nodes: LocalQuorum,
 
 @pytest.mark.slow
 def test_preferred_candidate_does_not_replace_the_leader_until_failback_is_enabled(
-    nodes: LocalQuorum, sidecars: Sidecars
+    nodes: Quorum, sidecars: Sidecars
 ) -> None:
     """The changed lease declaration takes effect without restarting either sidecar."""
     _declare(nodes.endpoints, "patience", duration=LONG_LEASE, preference="Ordinal", no_failback="24h")
@@ -81,7 +81,7 @@ def test_preferred_candidate_does_not_replace_the_leader_until_failback_is_enabl
 
 
 @pytest.mark.slow
-def test_lease_moves_to_newest_replicaset_during_rollout(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_lease_moves_to_newest_replicaset_during_rollout(nodes: Quorum, sidecars: Sidecars) -> None:
     """A pod of the old ReplicaSet does not take the lease back, even if it was created more recently."""
     _declare(nodes.endpoints, "rollout2", duration=LONG_LEASE, preference="NewestReplicaSet")
     old = sidecars.start("app-old11-aaaaa", "rollout2", *_at(nodes, 0))
@@ -107,14 +107,14 @@ def test_pod_start_time_survives_sidecar_restart(sidecars: Sidecars) -> None:
 
 
 @pytest.fixture
-def alone(tmp_path: Path) -> Iterator[LocalQuorum]:
+def alone(tmp_path: Path) -> Iterator[Quorum]:
     """A single-node quorum that the test may kill."""
-    with LocalQuorum(tmp_path / "quorum", 1) as made:
+    with Quorum(tmp_path / "quorum", 1) as made:
         yield made
 
 
 @pytest.fixture
-def its_sidecars(alone: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
+def its_sidecars(alone: Quorum, tmp_path: Path) -> Iterator[Sidecars]:
     """A factory for sidecars connected to the single-node quorum."""
     made = Sidecars(tmp_path, alone.endpoints)
     yield made
@@ -122,7 +122,7 @@ def its_sidecars(alone: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
 
 
 @pytest.mark.slow
-def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
+def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: Quorum, its_sidecars: Sidecars) -> None:
     """With a ``renewDeadline`` of 3 s, the sidecar and ``leaderlease run`` stop leading well before the 60 s expiry."""
     for lease in ("deadline", "command"):
         _declare(alone.endpoints, lease, duration=LONG_LEASE, renew_deadline="3s", retry_period="200ms")
@@ -135,7 +135,7 @@ def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, 
         try:
             assert command.stdout is not None
             assert command.stdout.readline() == "up\n"
-            alone.kill(alone.nodes[0])
+            alone.nodes[0].kill()
             killed_s = time.monotonic()
             left = until("the sidecar stops leading", lambda: (d := leader.document())["state"] != "leading" and d)
             assert not left["is_leader"]
@@ -149,7 +149,7 @@ def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, 
 
 @pytest.mark.slow
 def test_release_endpoint_returns_200_only_if_a_majority_acknowledges_the_release(
-    alone: LocalQuorum, its_sidecars: Sidecars
+    alone: Quorum, its_sidecars: Sidecars
 ) -> None:
     """Without a majority, the endpoint returns 202, or 504 for a permanent lock."""
     for lease, duration in (("short", "60s"), ("endless", "never")):
@@ -162,7 +162,7 @@ def test_release_endpoint_returns_200_only_if_a_majority_acknowledges_the_releas
         assert sidecar.ask("GET", f"/v1/leases/{lease}/verify?term=1").status == 409
     for lease in ("short", "endless"):
         until(f"{lease}, again", lambda: sidecar.document(lease)["is_leader"])  # noqa: B023
-    alone.kill(alone.nodes[0])
+    alone.nodes[0].kill()
     timed = sidecar.release("short")
     assert (timed.status, timed.json["released"], timed.json["term"]) == (202, False, 2)
     names(timed.json["reason"], "60 s")
@@ -174,7 +174,7 @@ def test_release_endpoint_returns_200_only_if_a_majority_acknowledges_the_releas
 
 
 @pytest.mark.slow
-def test_unready_pod_is_not_chosen_as_successor_during_rollout(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_unready_pod_is_not_chosen_as_successor_during_rollout(nodes: Quorum, sidecars: Sidecars) -> None:
     """The only pod of the new ReplicaSet is unready, so a ready pod of the old one is elected."""
     _declare(nodes.endpoints, "starting", duration=LONG_LEASE)
     old = sidecars.start("app-old11-aaaaa", "starting", *_at(nodes, 0))
@@ -188,7 +188,7 @@ def test_unready_pod_is_not_chosen_as_successor_during_rollout(nodes: LocalQuoru
     assert ready.until_leader()["term"] == term + 1
 
 
-def _tell_unready(nodes: LocalQuorum, *pods: str) -> None:
+def _tell_unready(nodes: Quorum, *pods: str) -> None:
     async def told() -> None:
         async with leaderlease.connect(nodes.endpoints) as client:
             await client.status(unready=pods)

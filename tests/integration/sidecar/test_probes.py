@@ -11,11 +11,11 @@ import pytest
 from leaderlease import blocking
 from leaderlease.controller.injection.inject import inject
 from leaderlease.conventions.sidecar import FILE_TERMINATING
-from leaderlease.local.quorum import LocalQuorum
 from support import pods
 from support.application import Application
 from support.durations import LONG_LEASE
 from support.endpoints import LeaseEndpoint
+from support.processes import Quorum
 from support.program import Program, free_ports
 from support.releases import RELEASES, unpack
 from support.sidecars import Sidecar, Sidecars
@@ -69,7 +69,7 @@ def test_start_hook_fails_at_its_limit(monkeypatch: pytest.MonkeyPatch, is_open:
 
 
 @pytest.mark.slow
-def test_start_hook_ends_when_the_lease_endpoint_answers(nodes: LocalQuorum, tmp_path: Path) -> None:
+def test_start_hook_ends_when_the_lease_endpoint_answers(nodes: Quorum, tmp_path: Path) -> None:
     endpoint = LeaseEndpoint(tmp_path, "pod-a", "test/served", "test/lock", ("--endpoints", nodes.endpoints[0]))
     try:
         annotations = {"lease_endpoint": "test/lock", "pass_through": "false"}
@@ -128,9 +128,7 @@ def test_sidecar_that_no_longer_competes_is_ready_only_while_it_holds_a_lease(si
 
 
 @pytest.mark.slow
-def test_sidecar_that_takes_no_more_shards_is_ready_only_while_it_owns_one(
-    nodes: LocalQuorum, sidecars: Sidecars
-) -> None:
+def test_sidecar_that_takes_no_more_shards_is_ready_only_while_it_owns_one(nodes: Quorum, sidecars: Sidecars) -> None:
     with blocking.connect(nodes.endpoints) as client:
         client.declare("test/leaving", duration=LONG_LEASE, shards=1)
     sidecar = Sidecar(

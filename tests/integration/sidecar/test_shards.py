@@ -18,15 +18,15 @@ from leaderlease.controller.injection.sizing import quantity
 from leaderlease.conventions.sets import SHARDS_MAX
 from leaderlease.conventions.sidecar import LEASES_MAX
 from leaderlease.diagnosis.sidecars import parse_report
-from leaderlease.local.quorum import LocalQuorum
 from support.application import Application
 from support.durations import LONG_LEASE
 from support.pods import INJECTION, make
+from support.processes import Quorum
 from support.sidecars import Sidecar, Sidecars, ask
 from support.waiting import PATIENCE_S, until
 
 
-def declare(nodes: LocalQuorum, name: str, count: int) -> None:
+def declare(nodes: Quorum, name: str, count: int) -> None:
     with blocking.connect(nodes.endpoints) as client:
         client.declare(f"test/{name}", duration=LONG_LEASE, shards=count)
 
@@ -45,7 +45,7 @@ def release(sidecar: Sidecar, name: str, shard: int, term: int) -> int:
     return sidecar.ask("POST", f"/v1/leases/{name}/release", json.dumps({"shard": shard, "term": term})).status
 
 
-def test_shards_move_to_a_new_sidecar_and_return_when_it_terminates(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_shards_move_to_a_new_sidecar_and_return_when_it_terminates(nodes: Quorum, sidecars: Sidecars) -> None:
     declare(nodes, "moving", 4)
     first = sidecars.start("pod-a", "moving", "--shards", "moving", "--app-port=none", "--listen-pod", "127.0.0.1:0")
     before = until_owned(first, "moving", 4)
@@ -72,7 +72,7 @@ def test_shards_move_to_a_new_sidecar_and_return_when_it_terminates(nodes: Local
 
 @pytest.mark.slow
 def test_crash_releases_256_shards_and_a_stream_gets_every_event(
-    nodes: LocalQuorum, sidecars: Sidecars, tmp_path: Path
+    nodes: Quorum, sidecars: Sidecars, tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
     with closing(Application().start(lock)) as application, blocking.connect(nodes.endpoints) as client:
@@ -94,7 +94,7 @@ def test_crash_releases_256_shards_and_a_stream_gets_every_event(
 
 
 @pytest.mark.slow
-def test_injected_volume_has_room_for_the_file_of_the_largest_sets(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_injected_volume_has_room_for_the_file_of_the_largest_sets(nodes: Quorum, sidecars: Sidecars) -> None:
     declare(nodes, "large", SHARDS_MAX)
     sidecar = sidecars.start("p" * 200, "large", "--shards", "large", "--app-port=none")
     until_owned(sidecar, "large", SHARDS_MAX)
@@ -106,7 +106,7 @@ def test_injected_volume_has_room_for_the_file_of_the_largest_sets(nodes: LocalQ
 
 
 def test_terminating_sidecar_leaves_its_seat_and_keeps_its_shards_until_the_application_ends(
-    nodes: LocalQuorum, sidecars: Sidecars
+    nodes: Quorum, sidecars: Sidecars
 ) -> None:
     declare(nodes, "ending", 2)
     with closing(Application().start()) as application, blocking.connect(nodes.endpoints) as client:
@@ -128,7 +128,7 @@ def test_code_for_shards_is_not_imported_by_default() -> None:
 
 
 @pytest.mark.slow
-def test_sidecar_reports_that_a_name_has_another_kind(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_sidecar_reports_that_a_name_has_another_kind(nodes: Quorum, sidecars: Sidecars) -> None:
     with blocking.connect(nodes.endpoints) as client:
         client.declare("test/keyed", keys=True)
     sidecar = sidecars.start("pod-a", "keyed", "--shards", "keyed", "--app-port=none")
@@ -137,7 +137,7 @@ def test_sidecar_reports_that_a_name_has_another_kind(nodes: LocalQuorum, sideca
 
 
 @pytest.mark.slow
-def test_restarted_sidecar_reports_that_its_former_shards_must_expire(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_restarted_sidecar_reports_that_its_former_shards_must_expire(nodes: Quorum, sidecars: Sidecars) -> None:
     declare(nodes, "again", SHARDS_MAX)
     identity = "p" * 63
     first = sidecars.start(identity, "again", "--shards", "again", "--app-port=none")

@@ -9,7 +9,6 @@ import pytest
 import trustme
 
 from leaderlease import blocking, testing
-from leaderlease.local.quorum import LocalQuorum
 from support.processes import Quorum
 from support.program import free_ports
 from support.refusals import names
@@ -96,7 +95,7 @@ def test_locks_alone_need_nothing(hosts: str, tmp_path: Path, line: str) -> None
 
 
 def test_sidecar_at_a_local_quorum_needs_nothing_even_if_it_starts_first(tmp_path: Path) -> None:
-    quorum = LocalQuorum(tmp_path / "dev", 1)
+    quorum = Quorum(tmp_path / "dev", 1)
     with closing(BareSidecar(tmp_path, quorum.endpoints[0], "--lease a")) as sidecar:
         sidecar.start()
         with quorum:

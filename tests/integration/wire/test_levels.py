@@ -15,7 +15,6 @@ import msgspec
 import pytest
 
 import leaderlease
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.connections.peer_directory import PeerDirectory
 from leaderlease.wire.codec import CLIENT, PEER, Codec
 from leaderlease.wire.session import LEVEL, Hello, own_hello
@@ -23,6 +22,7 @@ from leaderlease.wire.session.handshake import LEVEL_MIN
 from support.bare import bare_server
 from support.caller import call
 from support.nodes import Cluster
+from support.processes import Quorum
 from support.waiting import PATIENCE_S, until_async
 from support.wire_schema import describe
 
@@ -48,8 +48,8 @@ def test_protocol_level_defaults_to_0_if_the_hello_message_omits_it() -> None:
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as running:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as running:
         yield running
 
 
@@ -64,7 +64,7 @@ def answer_to(hello: Hello, port: int, codec: Codec[Any, Any]) -> Hello:
 
 
 @pytest.mark.parametrize("level", [LEVEL_MIN, LEVEL, LEVEL + 1])
-def test_node_replies_to_hello_with_its_own_protocol_level(quorum: LocalQuorum, level: int) -> None:
+def test_node_replies_to_hello_with_its_own_protocol_level(quorum: Quorum, level: int) -> None:
     (node,) = quorum.nodes
     assert answer_to(Hello("client", 1, 1, level=level), node.client_port, CLIENT).level == LEVEL
     assert answer_to(Hello("peer", 1, 1, level=level), node.peer_port, PEER).level == LEVEL

@@ -9,12 +9,12 @@ import yaml
 
 from leaderlease.client.blocking.client import Client, connect
 from leaderlease.controller.kube.cache import WATCHED
-from leaderlease.local.quorum import LocalQuorum
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer, binary
 from support.mirror import QUORUM, World, serving, start
 from support.operators import Replica
 from support.prerequisites import require
+from support.processes import Quorum
 from support.seals import enforcing
 from support.waiting import until
 
@@ -70,14 +70,14 @@ def namespace(api: ApiServer) -> str:
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory, api: ApiServer) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory, api: ApiServer) -> Iterator[Quorum]:
     """Three running nodes and their LeaderQuorum object."""
-    with serving(LocalQuorum(tmp_path_factory.mktemp("quorum"), auto_declare=False), api, QUORUM) as nodes:
+    with serving(Quorum(tmp_path_factory.mktemp("quorum"), auto_declare=False), api, QUORUM) as nodes:
         yield nodes
 
 
 @pytest.fixture
-def replicas(api: ApiServer, quorum: LocalQuorum, tmp_path: Path) -> Iterator[list[Replica]]:
+def replicas(api: ApiServer, quorum: Quorum, tmp_path: Path) -> Iterator[list[Replica]]:
     """The operator processes that a test has started with ``start``. They are stopped after the test."""
     running: list[Replica] = []
     yield running
@@ -129,7 +129,7 @@ def proxied(api: ApiServer, replicas: list[Replica], proxy: ApiProxy, tmp_path: 
 
 
 @pytest.fixture
-def client(quorum: LocalQuorum) -> Iterator[Client]:
+def client(quorum: Quorum) -> Iterator[Client]:
     """A client of the quorum."""
     with connect(quorum.endpoints) as one:
         yield one

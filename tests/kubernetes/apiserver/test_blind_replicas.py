@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from leaderlease.client.blocking.client import connect
-from leaderlease.local.quorum import LocalQuorum
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer
 from support.mirror import GROUP, World, declared, serving, start
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.program import free_ports
 from support.relay import Relay
 from support.waiting import until
@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 class Scene:
     """A held lease, and replicas that each reach the nodes through a relay."""
 
-    def __init__(self, api: ApiServer, world: World, nodes: LocalQuorum) -> None:
+    def __init__(self, api: ApiServer, world: World, nodes: Quorum) -> None:
         self.api = api
         self.world = world
         self.nodes = nodes
@@ -69,7 +69,7 @@ class Scene:
 def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterator[Scene]:
     """Start a quorum, operator replicas and a lease holder. The first replica is active and has no pending writes."""
     with contextlib.ExitStack() as stack:
-        nodes = stack.enter_context(serving(LocalQuorum(home / "quorum", auto_declare=False), api, QUORUM))
+        nodes = stack.enter_context(serving(Quorum(home / "quorum", auto_declare=False), api, QUORUM))
         scene = Scene(api, World(api, namespace, QUORUM), nodes)
         for _ in range(replicas):
             relay = stack.enter_context(Relay(nodes.endpoints))
@@ -128,7 +128,7 @@ def test_another_operator_replica_reports_the_outage_when_the_reporting_replica_
     with staged(api, namespace, tmp_path, 3) as scene:
         began = time.monotonic()
         for node in scene.nodes.nodes[:2]:
-            scene.nodes.kill(node)
+            node.kill()
         until("reported", lambda: condition(scene.world.lease(), "Ready") == ("False", "NoMajority"))
         print(f"reported after {time.monotonic() - began:.1f} s")
         (first,) = scene.reporters()
@@ -137,11 +137,11 @@ def test_another_operator_replica_reports_the_outage_when_the_reporting_replica_
         assert scene.writes(*others).keys() == {"claim"}
         first.kill()
         began = time.monotonic()
-        scene.nodes.kill(scene.nodes.nodes[2])
+        scene.nodes.nodes[2].kill()
         until("reported again", lambda: condition(scene.world.lease(), "Ready") == ("False", "Unreachable"))
         print(f"taken over after {time.monotonic() - began:.1f} s")
         assert len(scene.reporters()) == 1
-        scene.nodes.launch()
+        scene.nodes.launch_all()
         until("available", lambda: condition(api.get(PATH), "Available")[0] == "True")
         until("the annotation is removed", lambda: not scene.annotation())
         print(dict(scene.writes()))

@@ -4,10 +4,10 @@ import pytest
 
 from leaderlease.client.blocking.client import connect
 from leaderlease.controller.workers import WORKERS
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import World, declared, holders
 from support.operators import Replica
+from support.processes import Quorum
 from support.waiting import until
 
 LEASES = 24
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def test_operator_stops_writing_to_terminating_namespace(
-    world: World, api: ApiServer, own_operator: Replica, quorum: LocalQuorum
+    world: World, api: ApiServer, own_operator: Replica, quorum: Quorum
 ) -> None:
     """The first 403 response stops all workers, so each worker has at most one write rejected."""
 

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from leaderlease.client.blocking.client import Client
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer, binary
 from support.balancer import Balancer
 from support.endpoints import LeaseEndpoints
 from support.kubeconfig import kubeconfig
 from support.prerequisites import require
+from support.processes import Quorum
 from support.program import Program
 from support.waiting import until
 
@@ -115,7 +115,7 @@ def balancer(api: ApiServer) -> Iterator[Balancer]:
 
 @pytest.fixture
 def sides(
-    *, api: ApiServer, namespace: str, quorum: LocalQuorum, client: Client, balancer: Balancer, tmp_path: Path
+    *, api: ApiServer, namespace: str, quorum: Quorum, client: Client, balancer: Balancer, tmp_path: Path
 ) -> Iterator[tuple[Side, Side]]:
     """The direct side, and the one with an endpoint. The direct scheduler does not elect: an outage would end it."""
     require(binary("kube-scheduler"), "no kube-scheduler")

@@ -10,11 +10,11 @@ import pytest
 import trustme
 
 from leaderlease.controller.seals.lease_object import sealed_lease
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiError, ApiServer
 from support.certificates import issue_files
 from support.mirror import GROUP, World, serving, start
 from support.operators import Replica
+from support.processes import Quorum
 from support.program import free_ports
 from support.seals import Migrating
 from support.waiting import until
@@ -58,7 +58,7 @@ def webhook(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     cert, key, _ = issue_files(authority, home)
     files = ("--webhook-cert", str(cert), "--webhook-key", str(key))
     replicas: list[Replica] = []
-    with serving(LocalQuorum(home / "quorum", 1, auto_declare=False), api, QUORUM):
+    with serving(Quorum(home / "quorum", 1, auto_declare=False), api, QUORUM):
         try:
             start(api, replicas, home, "--webhook-listen", f"127.0.0.1:{port}", *files, "--evict-missed", quorum=QUORUM)
             api.apply(configuration(port, authority), WEBHOOKS)

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from leaderlease.client.blocking.client import connect
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import SERVICE, SLICES, World, declared, holder, start
 from support.operators import Replica
+from support.processes import Quorum
 from support.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
@@ -26,9 +26,7 @@ def patch(world: World, pod: str, **body: Any) -> None:
     world.api.request("PATCH", path, body, content="application/merge-patch+json")
 
 
-def test_unready_holder_is_asked_to_hand_over_to_ready_pod(
-    world: World, operator: Replica, quorum: LocalQuorum
-) -> None:
+def test_unready_holder_is_asked_to_hand_over_to_ready_pod(world: World, operator: Replica, quorum: Quorum) -> None:
     uids = [world.pod(name, ip) for name, ip in (("billing-0", "10.0.0.10"), ("billing-1", "10.0.0.11"))]
     world.apply()
     until("declared", lambda: declared(world))
@@ -56,7 +54,7 @@ def test_unready_holder_is_asked_to_hand_over_to_ready_pod(
 @pytest.mark.slow
 @pytest.mark.parametrize(("labels", "role"), [({"app": "quarantine"}, "standby"), ({INJECT: None}, "")], ids=str)
 def test_holder_is_asked_to_step_down_when_selector_no_longer_matches(
-    world: World, operator: Replica, quorum: LocalQuorum, labels: Any, role: str
+    world: World, operator: Replica, quorum: Quorum, labels: Any, role: str
 ) -> None:
     """The holder is asked to step down even if there is no successor.
 
@@ -112,7 +110,7 @@ def test_role_label_is_removed_when_pod_no_longer_belongs_to_a_lease(
 
 @pytest.mark.slow
 def test_service_endpoint_reflects_readiness_even_if_the_leader_pod_is_not_watched(
-    world: World, operator: Replica, quorum: LocalQuorum
+    world: World, operator: Replica, quorum: Quorum
 ) -> None:
     """Without a podSelector, a pod that the operator does not watch can lead, so its readiness must be polled."""
     uid = world.pod("billing-0", "10.0.0.10")

@@ -11,18 +11,18 @@ from pathlib import Path
 import pytest
 
 from leaderlease.client.blocking.client import Client, connect
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import QUORUM, World, declared, holder, serving, start
 from support.operators import Replica
+from support.processes import Quorum
 from support.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory, api: ApiServer) -> Iterator[LocalQuorum]:
-    with serving(LocalQuorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False), api, QUORUM) as nodes:
+def quorum(tmp_path_factory: pytest.TempPathFactory, api: ApiServer) -> Iterator[Quorum]:
+    with serving(Quorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False), api, QUORUM) as nodes:
         yield nodes
 
 
@@ -43,7 +43,7 @@ def test_release_is_recorded_even_if_the_term_was_short(world: World, operator: 
 
 
 def test_lease_expiry_is_recorded_in_the_history_and_as_an_event(
-    world: World, operator: Replica, quorum: LocalQuorum
+    world: World, operator: Replica, quorum: Quorum
 ) -> None:
     world.apply(leaseDuration="500ms", renewDeadline="300ms", retryPeriod="100ms")
     until("declared", lambda: declared(world))

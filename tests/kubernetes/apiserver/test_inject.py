@@ -20,11 +20,11 @@ import yaml
 from leaderlease import blocking
 from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.injection.sizing import quantity
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiError, ApiServer
 from support.mirror import announce
 from support.operators import Replica
 from support.pods import INJECTION, variables
+from support.processes import Quorum
 from support.program import free_ports
 from support.refusals import names, refused
 from support.tables import first_in_ci
@@ -124,7 +124,7 @@ def injector(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterat
     home = tmp_path_factory.mktemp("injector")
     found = Injector(api, home)
     found.issue()
-    nodes = LocalQuorum(tmp_path_factory.mktemp("quorum"), auto_declare=False)
+    nodes = Quorum(tmp_path_factory.mktemp("quorum"), auto_declare=False)
     try:
         nodes.start()
         found.endpoints = list(nodes.endpoints)

@@ -11,10 +11,10 @@ from leaderlease.controller.actions import Apply, Merge
 from leaderlease.controller.kube.conditions import find
 from leaderlease.controller.quorums.record import Record
 from leaderlease.controller.quorums.record_object import plan_store, read_record
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiError, ApiServer
 from support.mirror import GROUP
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.stateful_set import MERGE, Controller
 from support.waiting import until
 
@@ -97,9 +97,9 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """A running local quorum that is shared by the tests in this module."""
-    with LocalQuorum(tmp_path_factory.mktemp("members"), auto_declare=False) as found:
+    with Quorum(tmp_path_factory.mktemp("members"), auto_declare=False) as found:
         yield found
 
 
@@ -113,7 +113,7 @@ def run(site: Site) -> Iterator[Site]:
 
 
 @pytest.fixture
-def site(api: ApiServer, namespace: str, members: LocalQuorum, tmp_path: Path) -> Iterator[Site]:
+def site(api: ApiServer, namespace: str, members: Quorum, tmp_path: Path) -> Iterator[Site]:
     """An installation whose operator has not started."""
     yield from run(Site(api, namespace, tmp_path, members.endpoints))
 
@@ -121,7 +121,7 @@ def site(api: ApiServer, namespace: str, members: LocalQuorum, tmp_path: Path) -
 @pytest.fixture
 def site_without_nodes(api: ApiServer, namespace: str, tmp_path: Path) -> Iterator[Site]:
     """An installation whose nodes have exited."""
-    with LocalQuorum(tmp_path / "members", size=1) as found:
+    with Quorum(tmp_path / "members", size=1) as found:
         endpoints = found.endpoints
     yield from run(Site(api, namespace, tmp_path, endpoints))
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from leaderlease.client.blocking.client import connect
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import GROUP, SERVICE, World, declared, serving, start
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.waiting import until
 
 QUORUM = "majority"
@@ -45,7 +45,7 @@ def test_loss_of_majority_is_reported_exactly_once(api: ApiServer, namespace: st
     world = World(api, namespace, QUORUM)
     quorum = f"{GROUP}/leaderquorums/{QUORUM}"
     replicas: list[Replica] = []
-    nodes = LocalQuorum(tmp_path / "quorum", auto_declare=False)
+    nodes = Quorum(tmp_path / "quorum", auto_declare=False)
     with serving(nodes, api, QUORUM):
         try:
             for _ in range(2):
@@ -62,7 +62,7 @@ def test_loss_of_majority_is_reported_exactly_once(api: ApiServer, namespace: st
                 until("its role", lambda: world.role("billing-0") == "leader")
                 since, began = api.audit_end(), time.monotonic()
                 for node in nodes.nodes[:2]:
-                    nodes.kill(node)
+                    node.kill()
                 until("told", lambda: ready(world) == {NO_MAJORITY})
                 until("no role", lambda: world.role("billing-0") == "unknown")
                 until("and of the quorum", lambda: condition(api.get(quorum), "Available") == NO_MAJORITY)
@@ -77,7 +77,7 @@ def test_loss_of_majority_is_reported_exactly_once(api: ApiServer, namespace: st
             once = [*(f"/leaderleases/{name}" for name in LEASES), f"/leaderquorums/{QUORUM}", "/pods/billing-0"]
             assert found == {"create /events": 1, **{f"patch {name}": 1 for name in once}}
             for node in nodes.nodes[:2]:
-                nodes.start_node(node)
+                nodes.launch(node)
             nodes.wait_ready()
             until("available again", lambda: condition(api.get(quorum), "Available")[0] == "True")
             until("a role again", lambda: world.role("billing-0") in ("standby", "leader"))

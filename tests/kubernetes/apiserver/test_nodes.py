@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import GROUP, serving, start
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.stateful_set import Controller
 from support.waiting import until
 
@@ -29,10 +29,10 @@ def controller(api: ApiServer, namespace: str) -> Iterator[Controller]:
 
 
 @pytest.fixture
-def nodes(api: ApiServer, namespace: str, controller: Controller, tmp_path: Path) -> Iterator[LocalQuorum]:
+def nodes(api: ApiServer, namespace: str, controller: Controller, tmp_path: Path) -> Iterator[Quorum]:
     """A quorum that is managed by a running operator."""
     replicas: list[Replica] = []
-    with serving(LocalQuorum(tmp_path / "quorum", auto_declare=False), api, QUORUM) as found:
+    with serving(Quorum(tmp_path / "quorum", auto_declare=False), api, QUORUM) as found:
         try:
             options = ("--nodes", "node", "--namespace", namespace, "--compact-threshold", "5")
             replica = start(api, replicas, tmp_path, *options, quorum=QUORUM)
@@ -49,7 +49,7 @@ def updated(api: ApiServer) -> tuple[str, str]:
 
 
 def test_nodes_restart_one_at_a_time_from_highest_ordinal(
-    api: ApiServer, namespace: str, controller: Controller, nodes: LocalQuorum
+    api: ApiServer, namespace: str, controller: Controller, nodes: Quorum
 ) -> None:
     """The rollout pauses while a restarted node fails to start. The next rollout restarts that node first."""
     clusters = f"/api/v1/namespaces/{namespace}/configmaps/node-clusters"
@@ -72,25 +72,25 @@ def test_nodes_restart_one_at_a_time_from_highest_ordinal(
 
 
 def test_rolling_restart_pauses_if_the_quorum_would_lose_its_majority(
-    api: ApiServer, controller: Controller, nodes: LocalQuorum
+    api: ApiServer, controller: Controller, nodes: Quorum
 ) -> None:
     """One member is down although its pod looks healthy. No other node may restart until that member recovers."""
     until("all is told", lambda: updated(api) == ("True", "AsWanted"))
     away = nodes.nodes[0]
-    nodes.kill(away)
+    away.kill()
     quorum = f"{GROUP}/leaderquorums/{QUORUM}"
     until("it is seen", lambda: api.get(quorum)["status"]["healthy"] == 2)
     controller.order.clear()
     controller.roll_out("two")
     until("the others wait", lambda: updated(api) == ("False", "Waiting"))
     assert controller.order == ["node-0"], "node-0 was already down, so restarting it was safe"
-    nodes.start_node(away)
+    nodes.launch(away)
     nodes.wait_ready()
     until("all have restarted", lambda: controller.revisions() == ["two"] * 3)
     assert controller.order == ["node-0", "node-2", "node-1"]
 
 
-def test_operator_runs_compaction_when_enough_vacant_leases_accumulate(api: ApiServer, nodes: LocalQuorum) -> None:
+def test_operator_runs_compaction_when_enough_vacant_leases_accumulate(api: ApiServer, nodes: Quorum) -> None:
     endpoints = api.get(f"{GROUP}/leaderquorums/{QUORUM}")["spec"]["endpoints"]
     events = "/api/v1/namespaces/default/events?fieldSelector=reason%3DQuorumCompacted"
 

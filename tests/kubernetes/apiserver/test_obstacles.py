@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 from leaderlease.controller.workers import WORKERS
-from leaderlease.local.quorum import LocalQuorum
 from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
 from support.apiserver import ApiError, ApiServer
 from support.mirror import GROUP, QUORUM, SERVICE, World, start
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.tenant import FOLLOW_S, MERGE, Tenant, write_failure
 from support.waiting import PATIENCE_S, until
 from support.writes import DELETION, MANAGER, MUTATION, POLICY, QUOTA, RESTORE, STRAYS, TENANT, meeting
@@ -55,7 +55,7 @@ def admission(api: ApiServer) -> Iterator[Admission]:
 
 
 @pytest.fixture(scope="module")
-def operator(api: ApiServer, quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
+def operator(api: ApiServer, quorum: Quorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
     """An operator replica that all tests share, so that any lasting effects of a fault are detected."""
     for kind in (f"{GROUP}/%sleaderleases", "/api/v1/%spods"):  # those of earlier modules would cause writes
         for space in {one["metadata"]["namespace"] for one in api.get(kind % "")["items"]}:
@@ -70,7 +70,7 @@ def operator(api: ApiServer, quorum: LocalQuorum, tmp_path_factory: pytest.TempP
 
 
 @pytest.fixture
-def tenant(api: ApiServer, namespace: str, quorum: LocalQuorum, operator: Replica) -> Iterator[Tenant]:
+def tenant(api: ApiServer, namespace: str, quorum: Quorum, operator: Replica) -> Iterator[Tenant]:
     """A tenant namespace with two pods and no LeaderLease."""
     with Tenant(api, namespace).running(quorum.endpoints) as found:
         yield found
@@ -297,7 +297,7 @@ def test_unready_leader_is_asked_to_step_down_while_all_writes_are_denied(led: T
 
 
 def test_hanging_webhook_does_not_block_status_updates_or_other_tenants(
-    led: Tenant, operator: Replica, admission: Admission, quorum: LocalQuorum
+    led: Tenant, operator: Replica, admission: Admission, quorum: Quorum
 ) -> None:
     """The tenant has more leases than the operator has workers, and the webhook stalls writes for all of them."""
     led.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": f"{led.namespace}-other"}})
@@ -326,7 +326,7 @@ def test_retry_after_header_from_a_webhook_does_not_delay_other_writes(led: Tena
             led.until_followed(without=["mirror"])
 
 
-def test_recreated_namespace_is_reconciled_without_delay(led: Tenant, quorum: LocalQuorum, operator: Replica) -> None:
+def test_recreated_namespace_is_reconciled_without_delay(led: Tenant, quorum: Quorum, operator: Replica) -> None:
     """The test empties and finalizes the deleted namespace itself, in place of the namespace controller."""
     api, path = led.api, f"/api/v1/namespaces/{led.namespace}"
     api.request("DELETE", path)

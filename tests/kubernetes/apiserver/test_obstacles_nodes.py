@@ -15,12 +15,12 @@ import yaml
 
 from leaderlease.controller.kube.resource import ANNOTATION_CA, ANNOTATION_STATUS, INJECTED
 from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, record_name
-from leaderlease.local.quorum import LocalQuorum
 from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
 from support.apiserver import ApiServer
 from support.certificates import issue_files
 from support.mirror import GROUP
 from support.operators import Replica
+from support.processes import Quorum
 from support.stateful_set import Controller
 from support.tenant import MERGE, Tenant, write_failure
 from support.waiting import PATIENCE_S, until
@@ -165,7 +165,7 @@ def scene(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         api.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
     with ExitStack() as stack:
         nodes = stack.enter_context(
-            LocalQuorum(home / "nodes", auto_declare=False, options=(*tls, "--cluster", CLUSTER_UID))
+            Quorum(home / "nodes", auto_declare=False, options=(*tls, "--cluster", CLUSTER_UID))
         )
         controller = Controller(api, NAME)
         controller.start()

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from leaderlease.client.blocking.client import Client, connect
-from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.apiserver import ApiServer
 from support.mirror import (
@@ -23,6 +22,7 @@ from support.mirror import (
     start,
 )
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.refusals import names
 from support.waiting import until
 
@@ -36,7 +36,7 @@ pytestmark = pytest.mark.timeout(180)
 
 
 def test_kubernetes_objects_are_updated_when_lease_is_acquired_and_released(
-    world: World, operator: Replica, quorum: LocalQuorum
+    world: World, operator: Replica, quorum: Quorum
 ) -> None:
     """The test checks the LeaderLease status, the Kubernetes Lease, the EndpointSlice, role labels and Events."""
     uids = {name: world.pod(name, ip) for name, ip in (("billing-0", "10.0.0.10"), ("billing-1", "10.0.0.11"))}
@@ -192,7 +192,7 @@ def test_lease_with_unknown_quorum_reports_quorum_not_found(world: World, operat
 
 @pytest.mark.slow
 def test_idle_operator_writes_nothing(
-    world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client, quorum: LocalQuorum
+    world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client, quorum: Quorum
 ) -> None:
     """Renewals and periodic reconciles must not cause writes.
 
@@ -260,7 +260,7 @@ def test_standby_replica_takes_over_when_active_replica_is_killed(
 
 @pytest.mark.slow
 def test_loss_and_recovery_of_majority_are_reported(
-    world: World, api: ApiServer, operator: Replica, quorum: LocalQuorum, client: Client
+    world: World, api: ApiServer, operator: Replica, quorum: Quorum, client: Client
 ) -> None:
     """Without a majority the operator cannot hold its own lease, but it must still report the outage."""
     world.apply()
@@ -272,13 +272,13 @@ def test_loss_and_recovery_of_majority_are_reported(
     until("available", lambda: health() == ("True", "MajorityAnswers"))
     gone = quorum.nodes[:2]
     for node in gone:
-        quorum.kill(node)
+        node.kill()
     try:
         until("no majority", lambda: health()[0] == "False")
         until("on the lease", lambda: condition(world.lease(), "Ready")[0] == "False")
     finally:
         for node in gone:
-            quorum.start_node(node)
+            quorum.launch(node)
         quorum.wait_ready()
     until("available again", lambda: health() == ("True", "MajorityAnswers"))
     events = api.request("GET", "/apis/events.k8s.io/v1/namespaces/default/events")["items"]

@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer, binary
 from support.commands import PLUGIN
 from support.mirror import GROUP, QUORUM, World, announce
 from support.operators import Replica
 from support.prerequisites import require
+from support.processes import Quorum
 from support.seals import MERGE
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S, until
@@ -34,7 +34,7 @@ INJECT = "leaderlease.dev/inject"
 
 
 @pytest.fixture(autouse=True)
-def kubectl(api: ApiServer, quorum: LocalQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def kubectl(api: ApiServer, quorum: Quorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     real = binary("kubectl")
     require(real, "no kubectl")
     forwards = "\n".join(FORWARD.format(pod=node.name, endpoint=node.endpoint) for node in quorum.nodes)
@@ -55,7 +55,7 @@ def add_pod(world: World, name: str, **metadata: dict[str, str]) -> None:
 
 
 @pytest.fixture
-def page(world: World, quorum: LocalQuorum, tmp_path: Path) -> Iterator[Ui]:
+def page(world: World, quorum: Quorum, tmp_path: Path) -> Iterator[Ui]:
     """The page of the test's namespace. The nodes have pods there, and the LeaderQuorum leads to them."""
     for node in quorum.nodes:
         add_pod(world, node.name, labels={"app": "node"})
@@ -96,7 +96,7 @@ def test_page_lists_its_namespace_and_finds_the_causes_in_pods(page: Ui, world: 
 
 
 def test_status_that_has_outlived_an_uninstallation_names_no_leader(
-    world: World, quorum: LocalQuorum, operator: Replica, client: blocking.Client, request: pytest.FixtureRequest
+    world: World, quorum: Quorum, operator: Replica, client: blocking.Client, request: pytest.FixtureRequest
 ) -> None:
     request.addfinalizer(lambda: announce(quorum, world.api, QUORUM))
     name = f"{world.namespace}/billing"

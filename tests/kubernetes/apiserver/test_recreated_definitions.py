@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from apiserver.conftest import CRDS, install_crds
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import QUORUM, World, announce, declared, start
 from support.operators import Replica
+from support.processes import Quorum
 from support.waiting import until
 
 PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -16,9 +16,7 @@ PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
-def test_operator_resumes_watching_after_crds_are_reinstalled(
-    api: ApiServer, quorum: LocalQuorum, tmp_path: Path
-) -> None:
+def test_operator_resumes_watching_after_crds_are_reinstalled(api: ApiServer, quorum: Quorum, tmp_path: Path) -> None:
     """The resync period is one day, so only a watch can deliver the new LeaderLease."""
     (tmp_path / "server").mkdir()
     server = ApiServer(tmp_path / "server")

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from leaderlease.client.blocking.client import connect
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import World, declared, holder, serving, start
 from support.operators import Replica
+from support.processes import Quorum
 from support.waiting import until
 
 QUORUM = "anew"
@@ -26,7 +26,7 @@ def test_status_follows_a_recreated_quorum_and_keeps_the_highest_term(
     world = World(api, namespace, QUORUM)
     name = f"{namespace}/billing"
     replicas: list[Replica] = []
-    nodes = LocalQuorum(tmp_path / "quorum", auto_declare=False)
+    nodes = Quorum(tmp_path / "quorum", auto_declare=False)
     with serving(nodes, api, QUORUM):
         try:
             replica = start(api, replicas, tmp_path, quorum=QUORUM)
@@ -72,7 +72,7 @@ def test_running_operator_reports_restored_disks_until_the_terms_are_raised(
 ) -> None:
     world, name = World(api, namespace, QUORUM), f"{namespace}/billing"
     replicas: list[Replica] = []
-    nodes = LocalQuorum(tmp_path / "quorum", 1, auto_declare=False)
+    nodes = Quorum(tmp_path / "quorum", 1, auto_declare=False)
     data, backup = nodes.nodes[0].data, tmp_path / "backup"
     with serving(nodes, api, QUORUM):
         try:
@@ -104,7 +104,7 @@ def test_running_operator_reports_restored_disks_until_the_terms_are_raised(
                 one.stop()
 
 
-def make_anew(nodes: LocalQuorum) -> None:
+def make_anew(nodes: Quorum) -> None:
     """Wipe all disks and restart the nodes. The cluster UUID stays the same, as it does with the chart."""
     nodes.stop()
     for node in nodes.nodes:

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from leaderlease.client.blocking.client import Client, connect
-from leaderlease.local.quorum import LocalQuorum
 from support.mirror import GROUP, World, declared, start
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.tables import first_in_ci
 from support.tenant import MERGE
 from support.waiting import until
@@ -62,7 +62,7 @@ def test_p5_shards_are_reported_and_keep_their_count(world: World, own_operator:
 
 @pytest.mark.slow
 def test_cause_follows_the_application_of_a_pod_that_holds_a_lease_and_shards(
-    world: World, own_operator: Replica, quorum: LocalQuorum
+    world: World, own_operator: Replica, quorum: Quorum
 ) -> None:
     def set_state(**state: Any) -> None:
         app = {"name": "app", "image": "app", "imageID": "", "ready": False, "restartCount": 0, "state": state}
@@ -155,7 +155,7 @@ def test_p12_single_lease_that_is_recreated_as_a_set_waits_for_its_holder(
     "label", first_in_ci(["app", "leaderlease.dev/inject", None]), ids=["unselected", "unwatched", "deleted"]
 )
 def test_p17_owner_is_asked_to_step_down(
-    world: World, own_operator: Replica, quorum: LocalQuorum, label: str | None
+    world: World, own_operator: Replica, quorum: Quorum, label: str | None
 ) -> None:
     uids = [world.pod("a", "10.0.0.1"), world.pod("b", "10.0.0.2")]
     name = create(world, shards=2, candidates={"podSelector": {"matchLabels": {"app": "billing"}}})

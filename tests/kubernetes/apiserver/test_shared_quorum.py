@@ -12,12 +12,12 @@ from apiserver.conftest import install_crds
 from compat.mixed import LATEST, mixed_quorum, restart_as
 from leaderlease.client.blocking.client import Client, connect
 from leaderlease.client.queries import declare_spec
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import Spec
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer
 from support.mirror import GROUP, World, announce, declared, serving, start
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.releases import unpack
 from support.waiting import until
 
@@ -55,13 +55,13 @@ class Site:
 
 
 @pytest.fixture
-def nodes(api: ApiServer, tmp_path: Path) -> Iterator[LocalQuorum]:
-    with serving(LocalQuorum(tmp_path / "quorum", 1, auto_declare=False), api, QUORUM) as made:
+def nodes(api: ApiServer, tmp_path: Path) -> Iterator[Quorum]:
+    with serving(Quorum(tmp_path / "quorum", 1, auto_declare=False), api, QUORUM) as made:
         yield made
 
 
 @pytest.fixture
-def running(nodes: LocalQuorum) -> Iterator[list[Replica]]:
+def running(nodes: Quorum) -> Iterator[list[Replica]]:
     started: list[Replica] = []
     yield started
     for replica in started:
@@ -69,7 +69,7 @@ def running(nodes: LocalQuorum) -> Iterator[list[Replica]]:
 
 
 @pytest.fixture
-def admin(nodes: LocalQuorum) -> Iterator[Client]:
+def admin(nodes: Quorum) -> Iterator[Client]:
     with connect(nodes.endpoints) as one:
         yield one
 
@@ -80,7 +80,7 @@ def east(api: ApiServer, namespace: str, tmp_path: Path, running: list[Replica])
 
 
 @pytest.fixture
-def west(nodes: LocalQuorum, namespace: str, tmp_path: Path, running: list[Replica]) -> Iterator[Site]:
+def west(nodes: Quorum, namespace: str, tmp_path: Path, running: list[Replica]) -> Iterator[Site]:
     """A second cluster, with a namespace of the same name."""
     (tmp_path / "west").mkdir()
     api = ApiServer(tmp_path / "west")
@@ -138,7 +138,7 @@ def test_standby_of_another_cluster_says_why_it_is_not_active(
 
 
 def test_operator_adopts_what_it_has_a_leaderlease_for_and_keeps_the_rest(
-    east: Site, admin: Client, nodes: LocalQuorum
+    east: Site, admin: Client, nodes: Quorum
 ) -> None:
     for name, mark in {"adopted": "", "unmarked": "", "taken": "other", "far": "other", "gone": east.uid}.items():
         declare_for(nodes, f"{east.world.namespace}/{name}", mark)
@@ -162,7 +162,7 @@ def test_operator_adopts_what_it_has_a_leaderlease_for_and_keeps_the_rest(
 
 @pytest.mark.slow
 def test_operator_that_may_not_read_its_cluster_works_and_says_so(
-    east: Site, admin: Client, nodes: LocalQuorum, tmp_path: Path
+    east: Site, admin: Client, nodes: Quorum, tmp_path: Path
 ) -> None:
     declare_for(nodes, f"{east.world.namespace}/far", "other")
     with ExitStack() as stack:
@@ -211,7 +211,7 @@ def test_operators_manage_all_through_an_upgrade_and_a_rollback(api: ApiServer, 
         until("it replaces marked keys", lambda: RECEIVED in earlier.output)
 
 
-def declare_for(nodes: LocalQuorum, name: str, mark: str) -> None:
+def declare_for(nodes: Quorum, name: str, mark: str) -> None:
     async def write() -> None:
         async with leaderlease.connect(nodes.endpoints) as client:
             await declare_spec(client, name, Spec(1_000, source="kubernetes", source_cluster=mark))

@@ -23,11 +23,11 @@ from leaderlease.controller.kube.resource import (
     LABEL_SINGLETON,
 )
 from leaderlease.conventions.singleton import MARKER
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiError, ApiServer
 from support.helm import Helm, helm, pick  # noqa: F401
 from support.mirror import GROUP, QUORUM, World, start
 from support.operators import Replica
+from support.processes import Quorum
 from support.program import free_ports
 from support.refusals import names, refused
 from support.seals import ADMISSION, MERGE, PLURALS
@@ -172,7 +172,7 @@ def chart(helm: Helm) -> list[Json]:  # noqa: F811
 
 @pytest.fixture(scope="module")
 def hooks(
-    api: ApiServer, quorum: LocalQuorum, chart: list[Json], tmp_path_factory: pytest.TempPathFactory
+    api: ApiServer, quorum: Quorum, chart: list[Json], tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Hooks]:
     with installed(api, chart, tmp_path_factory.mktemp("singletons")) as made:
         yield made

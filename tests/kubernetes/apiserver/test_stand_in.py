@@ -8,10 +8,10 @@ import pytest
 
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lease
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import QUORUM, SERVICE, World, declared, holder, start
 from support.operators import Replica
+from support.processes import Quorum
 from support.relay import Relay
 from support.waiting import until
 
@@ -53,9 +53,7 @@ class Scene:
 
 
 @pytest.fixture
-def scene(
-    world: World, client: Client, quorum: LocalQuorum, replicas: list[Replica], tmp_path: Path
-) -> Iterator[Scene]:
+def scene(world: World, client: Client, quorum: Quorum, replicas: list[Replica], tmp_path: Path) -> Iterator[Scene]:
     with ExitStack() as stack:
         stack.callback(client.withdraw, OWN)
         made = Scene(world, client, stack.enter_context(Relay(quorum.endpoints)), replicas, tmp_path)

@@ -17,13 +17,13 @@ from leaderlease.cli.plugin.copies import COPY
 from leaderlease.client.blocking.client import connect
 from leaderlease.client.blocking.lease import Lease
 from leaderlease.controller.leases.transfer import ANNOTATION_TRANSFER, ANNOTATION_TRIED, Outcome, annotation
-from leaderlease.local.quorum import LocalQuorum
 from support.admission import Admission, refuse, resource_of
 from support.apiserver import ApiServer, binary
 from support.commands import PLUGIN, Ran
 from support.mirror import GROUP, World, declared, holder, start
 from support.operators import Replica, condition
 from support.prerequisites import require
+from support.processes import Quorum
 from support.program import Program
 from support.refusals import refused
 from support.seals import MERGE
@@ -51,7 +51,7 @@ def rules_of(api: ApiServer, role: str) -> list[Any]:
 class Team:
     """A namespace in which billing-0 holds the lease ``billing``, and the commands of its users."""
 
-    def __init__(self, world: World, quorum: LocalQuorum, home: Path, stack: ExitStack) -> None:
+    def __init__(self, world: World, quorum: Quorum, home: Path, stack: ExitStack) -> None:
         self.world, self._quorum, self._home, self._stack = world, quorum, home, stack
         self.name = f"{world.namespace}/billing"
         self.pool = stack.enter_context(ThreadPoolExecutor())
@@ -130,7 +130,7 @@ class Team:
 
 @pytest.fixture
 def team(
-    world: World, own_operator: Replica, quorum: LocalQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    world: World, own_operator: Replica, quorum: Quorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Team]:
     kubectl = binary("kubectl")
     require(kubectl, "no kubectl")

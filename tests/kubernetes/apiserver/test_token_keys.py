@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer
 from support.mirror import GROUP, serving, start
 from support.operators import Replica, condition
+from support.processes import Quorum
 from support.waiting import until
 
 QUORUM = "keys"
@@ -25,7 +25,7 @@ def test_operator_resends_token_verification_keys_when_the_quorum_is_recreated(a
     replicas: list[Replica] = []
     proxy = ApiProxy(api, tmp_path / "proxy", "keys")
     refusal = proxy.refuse(1_000, 403, lambda method, path: path.startswith("/openid/"))
-    with serving(LocalQuorum(tmp_path / "quorum", 1, auto_declare=False), api, QUORUM) as nodes:
+    with serving(Quorum(tmp_path / "quorum", 1, auto_declare=False), api, QUORUM) as nodes:
         try:
             replica = start(api, replicas, tmp_path, quorum=QUORUM, kubeconfig=proxy.kubeconfig)
             until("the condition appears", lambda: stale() == ("True", "Unreadable"))

@@ -14,10 +14,10 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from leaderlease.client.blocking.client import connect
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import SERVICE, World, declared, holder, holders, series
 from support.operators import Replica
+from support.processes import Quorum
 from support.waiting import until
 
 MOVED = int(os.environ.get("LEADERLEASE_MOVED", "40"))
@@ -35,7 +35,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 def test_endpoint_updates_take_priority_when_many_leases_change_holder(
-    world: World, api: ApiServer, own_operator: Replica, quorum: LocalQuorum
+    world: World, api: ApiServer, own_operator: Replica, quorum: Quorum
 ) -> None:
     """A worker finishes only its current request before it switches to another lease's pending endpoint update.
 
@@ -71,7 +71,7 @@ def test_endpoint_updates_take_priority_when_many_leases_change_holder(
 
 
 def test_status_is_written_while_other_leases_of_the_namespace_keep_changing_holder(
-    world: World, own_operator: Replica, quorum: LocalQuorum
+    world: World, own_operator: Replica, quorum: Quorum
 ) -> None:
     names = [f"lease-{i}" for i in range(CHANGING)]
     uids = [world.pod(f"billing-{i}", f"10.0.0.{10 + i}") for i in range(PODS)]
@@ -90,7 +90,7 @@ def test_status_is_written_while_other_leases_of_the_namespace_keep_changing_hol
 
 
 @contextmanager
-def changing_holders(quorum: LocalQuorum, names: list[str], uids: list[str]) -> Iterator[None]:
+def changing_holders(quorum: Quorum, names: list[str], uids: list[str]) -> Iterator[None]:
     """Pass each lease from pod to pod as fast as the quorum allows."""
     stop = threading.Event()
 

@@ -28,7 +28,6 @@ from leaderlease.cli.plugin.why import explain_in_cluster
 from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.kube.lease_status import lease_status
 from leaderlease.controller.leases.facts import cause_in
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import TABLE, binary
 from support.commands import PLUGIN
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, lease_path
@@ -36,6 +35,7 @@ from support.mirror import GROUP, World
 from support.operators import Replica
 from support.pods import INJECTION, make
 from support.prerequisites import require
+from support.processes import Quorum
 from support.program import free_ports
 from support.seals import MERGE, Migrating
 from support.singleton_pods import RUNNING, backing_off, singleton_body
@@ -52,7 +52,7 @@ VIEW = [
 class Readers:
     """An administrator, a user who may only view the namespace, and the operator's condition."""
 
-    def __init__(self, app: Migrating, quorum: LocalQuorum, home: Path) -> None:
+    def __init__(self, app: Migrating, quorum: Quorum, home: Path) -> None:
         self.app = app
         self.nodes = quorum.endpoints
         self.endpoints = LeaseEndpoints(home, quorum.endpoints)
@@ -126,7 +126,7 @@ class Readers:
 
 
 @pytest.fixture
-def readers(world: World, quorum: LocalQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Readers]:
+def readers(world: World, quorum: Quorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Readers]:
     kubectl = binary("kubectl")
     require(kubectl, "no kubectl")
     monkeypatch.setenv("PATH", f"{Path(str(kubectl)).parent}:{os.environ['PATH']}")

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer, binary
 from support.gated import Controller, Replica
 from support.prerequisites import require
+from support.processes import Quorum
 from support.sidecars import Reply
 from support.waiting import until
 
@@ -22,7 +22,7 @@ UPGRADE = {"Connection": "Upgrade", "uPgRaDe": "websocket"}
 
 
 @pytest.fixture
-def controller(api: ApiServer, namespace: str, quorum: LocalQuorum, tmp_path: Path) -> Iterator[Controller]:
+def controller(api: ApiServer, namespace: str, quorum: Quorum, tmp_path: Path) -> Iterator[Controller]:
     with contextlib.closing(Controller(api, namespace, quorum.endpoints, tmp_path)) as made:
         yield made
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from electors.libraries import DEFAULT, RUNTIME, Times, command_of
-from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer, binary
 from support.gated import Controller, Replica
 from support.prerequisites import require
+from support.processes import Quorum
 
 pytestmark = [pytest.mark.xdist_group("API server"), pytest.mark.timeout(400)]
 
@@ -30,13 +30,13 @@ _numbers = count(1)
 
 
 @pytest.fixture
-def quorum(tmp_path: Path) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path / "quorum", auto_declare=False) as made:
+def quorum(tmp_path: Path) -> Iterator[Quorum]:
+    with Quorum(tmp_path / "quorum", auto_declare=False) as made:
         yield made
 
 
 @pytest.fixture
-def controllers(api: ApiServer, quorum: LocalQuorum, tmp_path: Path) -> Iterator[Callable[[Times], Controller]]:
+def controllers(api: ApiServer, quorum: Quorum, tmp_path: Path) -> Iterator[Callable[[Times], Controller]]:
     """Declares a lease in a new namespace."""
     with contextlib.ExitStack() as stack:
 
@@ -159,10 +159,10 @@ def never_refused(controllers: Callable[[Times], Controller]) -> Iterator[None]:
 @pytest.mark.slow
 @pytest.mark.timeout(HEALTHY_S + 400)
 def test_l25_healthy_leader_is_never_refused_in_ten_minutes_with_a_killed_node(
-    controllers: Callable[[Times], Controller], quorum: LocalQuorum
+    controllers: Callable[[Times], Controller], quorum: Quorum
 ) -> None:
     with never_refused(controllers):
-        quorum.kill(quorum.nodes[0])  # the one that the endpoints use
+        quorum.nodes[0].kill()  # the one that the endpoints use
         time.sleep(HEALTHY_S)
 
 

@@ -13,11 +13,11 @@ from electors.libraries import Elector, Times, command_of
 from electors.tap import Tap
 from leaderlease import blocking
 from leaderlease.conventions.endpoint import PATH_SERVICE_ACCOUNT
-from leaderlease.local.quorum import LocalNode, LocalQuorum
 from support.apiserver import ApiServer
 from support.endpoints import LeaseEndpoints
 from support.installation import in_mount_namespace
 from support.kubeconfig import kubeconfig
+from support.processes import Node, Quorum
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until
 
@@ -119,7 +119,7 @@ class World:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self.cleanup = contextlib.ExitStack()
-        self.quorum = LocalQuorum(folder / "quorum", auto_declare=False)
+        self.quorum = Quorum(folder / "quorum", auto_declare=False)
         self.pods: list[Pod] = []
         self.electors: list[Elector] = []
 
@@ -131,7 +131,7 @@ class World:
         self.cleanup.close()
 
     @property
-    def serving_node(self) -> LocalNode:
+    def serving_node(self) -> Node:
         """The node that the endpoints use while it is healthy: the first in their list."""
         return self.quorum.nodes[0]
 
@@ -181,11 +181,11 @@ class World:
     def begin_new_era(self) -> None:
         """Lose two of the three disks, and recover the quorum from the third."""
         for node in self.quorum.nodes:
-            self.quorum.kill(node)
+            node.kill()
         for node in self.quorum.nodes[1:]:
             shutil.rmtree(node.data)
         for node in self.quorum.nodes:
-            self.quorum.start_node(node, "--era", "1", "--longest-grant", f"{self.times.granted}s")
+            self.quorum.launch(node, "--era", "1", "--longest-grant", f"{self.times.granted}s")
         self.quorum.wait_ready()
 
     def check_keeps_leading(self, pod: Pod) -> None:

@@ -21,10 +21,10 @@ from leaderlease.cli.plugin.quorums import LeaderQuorum
 from leaderlease.client.transport.standing import ask_standing
 from leaderlease.controller.kube.quorum_status import Access
 from leaderlease.errors import CauseCode
-from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.certificates import issue_files
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.refusals import raises
 from support.waiting import PATIENCE_S
 
@@ -57,7 +57,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
     home, authority = tmp_path_factory.mktemp("secured"), trustme.CA()
     cert, key, ca = issue_files(authority, home, "localhost")
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--tls-client-auth")
-    with LocalQuorum(home / "nodes", 3, options=options) as quorum:
+    with Quorum(home / "nodes", 3, options=options) as quorum:
         yield Secured(quorum.endpoints, cert, key, ca)
 
 

@@ -10,7 +10,7 @@ import pytest
 from leaderlease.cli.bench.command import ROWS, SCENARIOS, Row
 from leaderlease.cli.bench.raw_load import quantile
 from leaderlease.cli.bench.scenarios import _scrape_ms
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import free_ports
 
 
@@ -91,7 +91,7 @@ def test_benchmark_target_can_be_an_upper_or_a_lower_bound() -> None:
 
 
 def test_scrape_of_a_local_node_ignores_the_proxy_of_the_environment(
-    quorum: LocalQuorum, monkeypatch: pytest.MonkeyPatch
+    quorum: Quorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("no_proxy", "NO_PROXY"):
         monkeypatch.delenv(name, raising=False)

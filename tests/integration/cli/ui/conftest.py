@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import free_ports
 from support.ui import Ui
 from support.waiting import PATIENCE_S
@@ -22,14 +22,14 @@ def lone_ui(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ui]:
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     """Three nodes that admit undeclared leases."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         yield made
 
 
 @pytest.fixture(scope="module")
-def ui(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ui]:
+def ui(quorum: Quorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ui]:
     """The page's server for ``quorum``."""
     with Ui(tmp_path_factory.mktemp("ui"), quorum.endpoints) as made:
         yield made

@@ -13,9 +13,9 @@ from pathlib import Path
 from playwright.sync_api import expect
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.browser import chromium
 from support.commands import Candidate
+from support.processes import Quorum
 from support.ui import Ui
 
 OPEN = "shop/billing"
@@ -38,7 +38,7 @@ HELD = {
 
 
 @contextlib.contextmanager
-def staged(quorum: LocalQuorum) -> Iterator[None]:
+def staged(quorum: Quorum) -> Iterator[None]:
     """Hold some leases, and give one of them a history with a release and an expiry."""
     endpoints = ",".join(quorum.endpoints)
     with blocking.connect(endpoints) as client, contextlib.ExitStack() as candidates:
@@ -67,7 +67,7 @@ def staged(quorum: LocalQuorum) -> Iterator[None]:
 def main(target: Path) -> None:
     with (
         tempfile.TemporaryDirectory() as folder,
-        LocalQuorum(Path(folder), 5) as quorum,
+        Quorum(Path(folder), 5) as quorum,
         Ui(Path(folder), quorum.endpoints) as ui,
         chromium() as browser,
         staged(quorum),

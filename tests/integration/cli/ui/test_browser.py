@@ -12,16 +12,16 @@ from playwright.sync_api import Locator, Page, expect
 from leaderlease import blocking
 from leaderlease.cli.ui.table import BATCH_ROWS_MAX
 from leaderlease.conventions.endpoint import UNSEALER
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
 from support.browser import NARROW, assert_accessible, assert_fits, row_of, shown_command
 from support.commands import Candidate
+from support.processes import Quorum
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
 
 @pytest.fixture(scope="module")
-def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+def client(quorum: Quorum) -> Iterator[blocking.Client]:
     """A client that has left a lease in each state. Its leases outlast any pause of a busy machine."""
     with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as made:
         made.declare("shop/new")
@@ -60,7 +60,7 @@ def test_list_is_filtered_by_text_and_state(page: Page, ui: Ui, client: blocking
     assert_accessible(page)
 
 
-def test_open_lease_follows_a_failover(page: Page, ui: Ui, quorum: LocalQuorum, client: blocking.Client) -> None:
+def test_open_lease_follows_a_failover(page: Page, ui: Ui, quorum: Quorum, client: blocking.Client) -> None:
     page.goto(f"{ui.url}#/leases/jobs/failover")
     expect(page.locator(".reason")).to_have_text("NoCandidate")
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
@@ -150,7 +150,7 @@ def test_keys_do_what_the_footer_says(page: Page, ui: Ui, client: blocking.Clien
 
 
 @pytest.mark.slow
-def test_candidates_of_all_nodes_are_counted(page: Page, ui: Ui, quorum: LocalQuorum, client: blocking.Client) -> None:
+def test_candidates_of_all_nodes_are_counted(page: Page, ui: Ui, quorum: Quorum, client: blocking.Client) -> None:
     client.acquire("queue/billing", "alice", duration="10m")
     page.goto(ui.url)
     cell = row_of(page, "queue/billing").locator(".waiting")
@@ -217,7 +217,7 @@ def test_key_of_a_single_lease_gets_no_advice_to_declare_a_set(page: Page, ui: U
 
 
 def test_empty_quorum_has_a_command_that_shows_an_election(page: Page, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1, auto_declare=False) as quorum, Ui(tmp_path, quorum.endpoints) as ui:
+    with Quorum(tmp_path, 1, auto_declare=False) as quorum, Ui(tmp_path, quorum.endpoints) as ui:
         page.goto(ui.url)
         expect(page.get_by_role("heading", name="There are no leases yet")).to_be_visible()
         assert_accessible(page)
@@ -286,7 +286,7 @@ def test_long_list_has_elements_only_for_the_rows_in_view_and_exact_terms(page: 
     """The list needs more than one batch. The last era has the highest terms that there are."""
     names = [f"many/{number:04}" for number in range(BATCH_ROWS_MAX + 1)]
     with (
-        LocalQuorum(tmp_path, 1, options=("--era", str(ERA_MAX), "--longest-grant", "1s")) as quorum,
+        Quorum(tmp_path, 1, options=("--era", str(ERA_MAX), "--longest-grant", "1s")) as quorum,
         Ui(tmp_path, quorum.endpoints) as ui,
         blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client,
     ):

@@ -9,8 +9,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.browser import NARROW, assert_accessible, assert_fits, row_of, shown_command
+from support.processes import Quorum
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
@@ -33,19 +33,19 @@ BROKEN_WORDS = """element => {
 
 
 @pytest.fixture
-def quorum(tmp_path: Path) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path, 3) as made:
+def quorum(tmp_path: Path) -> Iterator[Quorum]:
+    with Quorum(tmp_path, 3) as made:
         yield made
 
 
 @pytest.fixture
-def ui(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Ui]:
+def ui(quorum: Quorum, tmp_path: Path) -> Iterator[Ui]:
     with Ui(tmp_path, quorum.endpoints) as made:
         yield made
 
 
 @pytest.fixture
-def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+def client(quorum: Quorum) -> Iterator[blocking.Client]:
     with blocking.connect(quorum.endpoints[::-1], timeout=PATIENCE_S) as made:
         yield made
 
@@ -74,7 +74,7 @@ def expect_no_current_leader(page: Page, label: str, reason: str) -> None:
 
 
 def test_page_follows_the_loss_of_one_node_then_of_all_and_their_return(
-    page: Page, ui: Ui, quorum: LocalQuorum, client: blocking.Client
+    page: Page, ui: Ui, quorum: Quorum, client: blocking.Client
 ) -> None:
     lock = client.acquire(NAME, "alice", duration="never")
     page.goto(f"{ui.url}#/leases/{NAME}")
@@ -86,47 +86,47 @@ def test_page_follows_the_loss_of_one_node_then_of_all_and_their_return(
     expect(tiles).to_have_text(["Available", "3 of 3", "1", "1"])
     expect(members.get_by_role("group", name="Round trips").get_by_text(re.compile(r"\d ms"))).to_have_count(6)
 
-    quorum.kill(quorum.nodes[0])
+    quorum.nodes[0].kill()
     lock.release()
     client.acquire(NAME, "bob", duration="never")
     expect_leader(page, "bob")
     expect(tiles).to_have_text(["Available", "2 of 3", "0", "1"])
     expect(states).to_have_text(["Unreachable", "Reachable", "Reachable"])
-    quorum.start_learner()
+    quorum.launch(quorum.add(), "--join")
     expect(members.get_by_role("group", name="Learners")).to_contain_text(re.compile("node-3.*100 %"))
     assert_accessible(members)
 
-    quorum.kill(quorum.nodes[1])
+    quorum.nodes[1].kill()
     expect_no_current_leader(page, "No majority", "NoMajority")
     expect(tiles).to_have_text(["Lost", "1 of 3", "0", "1"])
     assert_accessible(page)
 
-    quorum.kill(quorum.nodes[2])
+    quorum.nodes[2].kill()
     expect_no_current_leader(page, "No node answers", "Unreachable")
     expect(states).to_have_text(["Unreachable"] * 3)
 
-    quorum.kill(quorum.nodes.pop())
+    quorum.nodes.pop().kill()
     for node in quorum.nodes:
-        quorum.start_node(node)
+        quorum.launch(node)
     expect_leader(page, "bob")
     expect(tiles).to_have_text(["Available", "3 of 3", "1", "1"])
 
 
 def test_page_that_starts_during_an_outage_follows_the_members_and_names_them(
-    page: Page, quorum: LocalQuorum, tmp_path: Path
+    page: Page, quorum: Quorum, tmp_path: Path
 ) -> None:
     """Its only endpoint fails before the others are back, so only their earlier announcement leads to them."""
     first, *others = quorum.nodes
     for node in others:
-        quorum.kill(node)
+        node.kill()
     with Ui(tmp_path, [first.endpoint]) as ui:
         page.goto(f"{ui.url}#/leases/{NAME}")
         expect(page.locator("#pulse")).to_have_text("No majority")
         expect(page.locator("#banner code")).to_contain_text(f"--endpoints={first.endpoint}")
-        quorum.kill(first)
+        first.kill()
         expect(page.locator("#pulse")).to_have_text("No node answers")
         for node in others:
-            quorum.start_node(node)
+            quorum.launch(node)
         expect(page.locator("#pulse")).to_contain_text("2 of 3 members")
         expect(page.locator(".reason")).to_have_text("NoCandidate")
         for node in quorum.nodes:
@@ -135,23 +135,23 @@ def test_page_that_starts_during_an_outage_follows_the_members_and_names_them(
             expect(page.locator(".reason")).to_have_text("Held")
 
 
-def test_outage_brings_no_note_about_jobs(page: Page, quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_outage_brings_no_note_about_jobs(page: Page, quorum: Quorum, tmp_path: Path) -> None:
     """The banner and each row already say that nothing is current, and this quorum has no jobs."""
     first, *others = quorum.nodes
     with blocking.connect([first.endpoint], timeout=PATIENCE_S) as client:
         client.acquire(NAME, "alice").release()
     for node in others:
-        quorum.kill(node)
+        node.kill()
     with Ui(tmp_path, [first.endpoint]) as ui:
         page.goto(ui.url)
         expect(row_of(page, NAME).locator(".state")).to_have_text("Unknown")
         assert page.get_by_text("1 lease.").inner_text().strip() == "1 lease."
 
 
-def test_command_in_the_banner_is_not_broken_within_a_flag(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+def test_command_in_the_banner_is_not_broken_within_a_flag(page: Page, ui: Ui, quorum: Quorum) -> None:
     """A line that ends with ``--`` reads as the end of the options."""
     for node in quorum.nodes[1:]:
-        quorum.kill(node)
+        node.kill()
     page.goto(ui.url)
     command = page.locator("#banner code")
     expect(command).to_contain_text("--endpoints=")
@@ -162,8 +162,8 @@ def test_command_in_the_banner_is_not_broken_within_a_flag(page: Page, ui: Ui, q
     assert_fits(page)
 
 
-def test_narrow_window_shows_a_degraded_quorum(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
-    quorum.kill(quorum.nodes[0])
+def test_narrow_window_shows_a_degraded_quorum(page: Page, ui: Ui, quorum: Quorum) -> None:
+    quorum.nodes[0].kill()
     page.goto(ui.url)
     for size in ({"width": 700, "height": 800}, NARROW):
         page.set_viewport_size(size)

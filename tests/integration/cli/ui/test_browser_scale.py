@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 import leaderlease
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
@@ -40,7 +40,7 @@ TYPE = """(text) => [...text].map((_, index) => {
 
 
 async def hold_and_hand_over(
-    quorum: LocalQuorum, names: list[str], is_held: threading.Event, must_stop: threading.Event
+    quorum: Quorum, names: list[str], is_held: threading.Event, must_stop: threading.Event
 ) -> None:
     """Hold every lease, and keep passing them to new holders."""
     async with leaderlease.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
@@ -65,7 +65,7 @@ async def hold_and_hand_over(
 def test_leases_are_scrolled_and_filtered_while_they_change(page: Page, tmp_path: Path, count: int) -> None:
     names = [f"team-{number % 100}/job-{number}" for number in range(count)]
     is_held, must_stop = threading.Event(), threading.Event()
-    with LocalQuorum(tmp_path, 3) as quorum, Ui(tmp_path, quorum.endpoints) as ui, ThreadPoolExecutor(1) as pool:
+    with Quorum(tmp_path, 3) as quorum, Ui(tmp_path, quorum.endpoints) as ui, ThreadPoolExecutor(1) as pool:
         holding = pool.submit(asyncio.run, hold_and_hand_over(quorum, names, is_held, must_stop))
         try:
             assert is_held.wait(3 * PATIENCE_S)

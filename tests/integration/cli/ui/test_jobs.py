@@ -14,10 +14,9 @@ from leaderlease.cli.ui import feed
 from leaderlease.cli.ui.table import LeaseTable
 from leaderlease.client.queries import raise_record
 from leaderlease.diagnosis.jobs import read_jobs
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.engine.requests.job_records import AHEAD_MAX_S
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED
-from support.processes import succeed
+from support.processes import Quorum, succeed
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S
 
@@ -29,7 +28,7 @@ STARTED = 1
 HOUR_S = 3_600
 
 
-def record(quorum: LocalQuorum, steps: dict[str, int], *, ago_s: int = HOUR_S) -> None:
+def record(quorum: Quorum, steps: dict[str, int], *, ago_s: int = HOUR_S) -> None:
     """Record a step for each job, as its caller does."""
 
     async def write() -> None:
@@ -43,7 +42,7 @@ def record(quorum: LocalQuorum, steps: dict[str, int], *, ago_s: int = HOUR_S) -
 
 
 @pytest.fixture(scope="module", autouse=True)
-def jobs(quorum: LocalQuorum) -> None:
+def jobs(quorum: Quorum) -> None:
     """A set with every result, a sound one with an added job, one with an unfinished job, and a single job."""
     with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
         client.declare("shop/jobs", keys=True, duration="10m")
@@ -70,7 +69,7 @@ def test_row_counts_the_jobs_of_its_set_or_lease(ui: Ui) -> None:
     assert [name for name in expected if "parts" not in tab.leases[name]] == ["shop/single"]
 
 
-def test_jobs_are_asked_for_beside_the_declarations(quorum: LocalQuorum, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_jobs_are_asked_for_beside_the_declarations(quorum: Quorum, monkeypatch: pytest.MonkeyPatch) -> None:
     """While a majority is frozen, each list delays the first screen."""
     steps, declared = [], leaderlease.Client.declared
 
@@ -117,7 +116,7 @@ def test_failed_job_is_found_from_the_first_screen(page: Page, ui: Ui) -> None:
     expect(page.locator(".verdict")).to_contain_text(f"Read the log of {MARKUP}")
 
 
-def test_job_at_rest_lacks_no_leader_and_has_one_named_time_zone(browser: Browser, ui: Ui, quorum: LocalQuorum) -> None:
+def test_job_at_rest_lacks_no_leader_and_has_one_named_time_zone(browser: Browser, ui: Ui, quorum: Quorum) -> None:
     from playwright.sync_api import expect
 
     with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
@@ -154,7 +153,7 @@ def test_job_that_has_never_started_is_not_called_free(ui: Ui) -> None:
 
 
 @pytest.mark.slow
-def test_full_set_shows_its_failed_job_first_until_that_succeeds(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+def test_full_set_shows_its_failed_job_first_until_that_succeeds(page: Page, ui: Ui, quorum: Quorum) -> None:
     from playwright.sync_api import expect
 
     from support.browser import assert_accessible, row_of
@@ -199,7 +198,7 @@ def test_job_is_found_by_its_short_name_and_a_key_gets_a_hint(page: Page, ui: Ui
     assert "shop/jobs/report" in ui.why("shop/report", "NoCandidate")["command"]
 
 
-def test_failed_job_has_the_time_of_its_failure_and_fits_a_phone(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+def test_failed_job_has_the_time_of_its_failure_and_fits_a_phone(page: Page, ui: Ui, quorum: Quorum) -> None:
     from playwright.sync_api import expect
 
     job = ui.why("shop/jobs/report", "JobFailed")["job"]

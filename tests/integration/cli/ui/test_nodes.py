@@ -17,18 +17,18 @@ from leaderlease.cli.ui import monitor, probe
 from leaderlease.cli.ui.feed import TableFeed
 from leaderlease.cli.ui.table import LeaseTable
 from leaderlease.client.requester import Requester
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.paxos.unloaded import VACANT_KEPT
 from leaderlease.wire.session import Leases
 from support.certificates import issue_files
 from support.commands import Candidate
+from support.processes import Quorum
 from support.program import free_ports
 from support.ui import Tab, Ui, serve
 from support.waiting import PATIENCE_S, until, until_answer, until_async
 
 
 @pytest.fixture
-def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+def client(quorum: Quorum) -> Iterator[blocking.Client]:
     with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as made:
         yield made
 
@@ -37,7 +37,7 @@ def states(tab: Tab) -> dict[str, str]:
     return {node["name"]: node["state"] for node in tab.state["nodes"]}
 
 
-def test_member_at_a_wrong_endpoint_is_not_shown_as_unreachable(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_member_at_a_wrong_endpoint_is_not_shown_as_unreachable(quorum: Quorum, tmp_path: Path) -> None:
     with Ui(tmp_path, [*quorum.endpoints[:2], f"127.0.0.1:{free_ports(1)[0]}"]) as ui:
         tab = Tab(ui)
         expected = {"node-0": "reachable", "node-1": "reachable", "node-2": "seen by peers"}
@@ -81,7 +81,7 @@ def test_holder_whose_time_has_run_out_is_not_shown_during_the_lock_delay(ui: Ui
 
 
 @pytest.mark.slow
-def test_members_that_are_not_among_the_endpoints_are_asked_too(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_members_that_are_not_among_the_endpoints_are_asked_too(quorum: Quorum, tmp_path: Path) -> None:
     with Ui(tmp_path, quorum.endpoints[:1]) as ui:
         tab = Tab(ui)
         tab.until("live", lambda: tab.state["health"]["can_lose"] == 1)
@@ -95,7 +95,7 @@ def test_members_that_the_page_cannot_ask_are_listed(tmp_path: Path) -> None:
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls", "localhost")
     options = (f"--tls-cert={cert}", f"--tls-key={key}", f"--tls-ca={ca}")
     with (
-        LocalQuorum(tmp_path / "nodes", options=options) as quorum,
+        Quorum(tmp_path / "nodes", options=options) as quorum,
         Ui(tmp_path, [quorum.endpoints[0].replace("127.0.0.1", "localhost")], "--tls-ca", ca) as ui,
     ):
         tab = Tab(ui)
@@ -112,7 +112,7 @@ async def test_prefix_limits_the_list_and_sessions_do_not_depend_on_tabs(
 ) -> None:
     """There is no session before the first tab, one for twenty tabs, and none after the last."""
     monkeypatch.setattr(monitor, "IDLE_S", 1.0)
-    with LocalQuorum(tmp_path, 1) as quorum:
+    with Quorum(tmp_path, 1) as quorum:
         connection = Connection(tuple(quorum.endpoints), None, PATIENCE_S)
         ui = Ui(tmp_path, [])
         ui.port = free_ports(1)[0]
@@ -143,7 +143,7 @@ def _sessions(tab: Tab) -> list[int]:
 @pytest.mark.slow
 def test_holders_are_current_only_with_a_majority(tmp_path: Path) -> None:
     """The server starts before the nodes. Then one node hangs, another one is killed, and both come back."""
-    quorum = LocalQuorum(tmp_path, 3)
+    quorum = Quorum(tmp_path, 3)
     first, second, third = quorum.nodes
     with Ui(tmp_path, quorum.endpoints) as ui, contextlib.ExitStack() as stack:
         tab = Tab(ui)
@@ -158,14 +158,14 @@ def test_holders_are_current_only_with_a_majority(tmp_path: Path) -> None:
         client.acquire("shop/billing", "bob", duration="never")
         tab.until("live", lambda: tab.holder("shop/billing") == "bob" and states(tab)["node-0"] == "unreachable")
 
-        quorum.kill(second)
+        second.kill()
         tab.until("unavailable", lambda: states(tab)["node-1"] == "unreachable")
         assert tab.state["health"]["members_healthy"] == 1
-        quorum.kill(first)
+        first.kill()
         assert ui.why("shop/billing", "NoMajority")["holder"] is None
 
         for node in (first, second):
-            quorum.start_node(node)
+            quorum.launch(node)
         tab.until("live")
         assert tab.holder("shop/billing") == "bob"
 
@@ -177,7 +177,7 @@ async def test_table_is_not_current_as_soon_as_frozen_nodes_are_late(
 ) -> None:
     """The nodes never count as unreachable here, so only their lateness can have this effect."""
     monkeypatch.setattr(probe, "FRESH_S", 3_600.0)
-    with LocalQuorum(tmp_path, 3) as quorum:
+    with Quorum(tmp_path, 3) as quorum:
         connection = Connection(tuple(quorum.endpoints), None, 3_600.0)
         probes = [probe.Probe(endpoint, connection.connected) for endpoint in quorum.endpoints]
         feed = TableFeed(LeaseTable(), probes, prefix="", own_prefix="")
@@ -198,7 +198,7 @@ async def test_table_is_not_current_as_soon_as_frozen_nodes_are_late(
 
 @pytest.mark.slow
 async def test_other_nodes_send_only_the_leases_for_which_candidates_wait(
-    quorum: LocalQuorum, client: blocking.Client, monkeypatch: pytest.MonkeyPatch
+    quorum: Quorum, client: blocking.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("awaited/yes", "awaited/no"):
         client.acquire(name, "alice", duration="10m")
@@ -231,11 +231,11 @@ async def test_other_nodes_send_only_the_leases_for_which_candidates_wait(
 @pytest.mark.slow
 def test_vacant_leases_that_are_only_on_disk_are_not_listed(tmp_path: Path) -> None:
     """A million of them would fill the table before it has the leases that are held."""
-    with LocalQuorum(tmp_path, 1) as quorum:
+    with Quorum(tmp_path, 1) as quorum:
         quorum.stop()
         asyncio.run(write_released([quorum.nodes[0].data], VACANT_KEPT + 5))
-        quorum.launch()
-        quorum.wait_ready(PATIENCE_S)
+        quorum.launch_all()
+        quorum.wait_ready()
         with Ui(tmp_path, quorum.endpoints) as ui:
             tab = Tab(ui)
             tab.until("live")
@@ -245,17 +245,17 @@ def test_vacant_leases_that_are_only_on_disk_are_not_listed(tmp_path: Path) -> N
 @pytest.mark.slow
 def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> None:
     """The node has missed a new term and a release, and repairs its registers only after a while."""
-    with LocalQuorum(tmp_path, 3) as quorum, Ui(tmp_path, quorum.endpoints) as ui:
+    with Quorum(tmp_path, 3) as quorum, Ui(tmp_path, quorum.endpoints) as ui:
         first, _, third = quorum.nodes
         with blocking.connect(third.endpoint, timeout=PATIENCE_S) as client:
             locks = [client.acquire(name, "alice", duration="never") for name in ("shop/passed", "shop/released")]
             with blocking.connect(first.endpoint, timeout=PATIENCE_S) as other:
                 until("the first node has stored both locks", lambda: other.status().leases_held == 2)
-            quorum.kill(first)
+            first.kill()
             for lock in locks:
                 lock.release()
             client.acquire("shop/passed", "bob", duration="never")
-        quorum.start_node(first)
+        quorum.launch(first)
         until("the first node is back", first.is_ready)
         tab = Tab(ui)
         tab.until("live")
@@ -265,12 +265,12 @@ def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> Non
 @pytest.mark.slow
 def test_node_is_shown_as_a_learner_then_as_a_member_until_it_is_removed(tmp_path: Path) -> None:
     with (
-        LocalQuorum(tmp_path, 1) as quorum,
+        Quorum(tmp_path, 1) as quorum,
         Ui(tmp_path, quorum.endpoints) as ui,
         blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client,
     ):
         client.declare("shop/billing")
-        quorum.start_learner()
+        quorum.launch(quorum.add(), "--join")
         tab = Tab(ui)
         tab.until("live", lambda: [(one["name"], one["percent"]) for one in tab.state["learners"]] == [("node-1", 100)])
         client.quorum.add("node-1")
@@ -288,7 +288,7 @@ def test_leases_of_another_cluster_at_the_same_address_replace_the_old_ones(tmp_
         tab = Tab(ui)
         for holder, terms in (("alice", 2), ("bob", 1)):
             with (
-                LocalQuorum(tmp_path / holder, 1, first_port=port) as quorum,
+                Quorum(tmp_path / holder, 1, first_port=port) as quorum,
                 blocking.connect(quorum.endpoints) as client,
             ):
                 for _ in range(terms - 1):

@@ -42,11 +42,11 @@ def test_pod_sees_its_own_namespace_and_is_told_what_is_left_out(secured: Secure
         assert "shop/" in tab.state["leases_note"]
         assert said.ADMINISTRATOR in tab.state["leases_note"]
 
-        secured.quorum.start_learner()
+        secured.quorum.launch(secured.quorum.add(), "--join")
         try:
             tab.until("live", lambda: said.ADMINISTRATOR in tab.state["learners_note"])
         finally:
-            secured.quorum.kill(secured.quorum.nodes.pop())
+            secured.quorum.nodes.pop().kill()
         explanation = ui.why("shop/billing", "Held")
         error = until("the refusal arrives", lambda: ui.request("/api/why?name=bank/vault").json["error"])
         assert said.OWN_NAMESPACE in error

@@ -7,8 +7,8 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.browser import row_of
+from support.processes import Quorum
 from support.refusals import refused
 from support.ui import PATHS, Ui
 
@@ -52,7 +52,7 @@ def test_only_the_browser_that_has_opened_the_address_needs_no_secret(
 
 @pytest.mark.slow
 def test_links_reloads_and_new_tabs_work_for_two_commands_in_one_browser(
-    page: Page, quorum: LocalQuorum, ui: Ui, tmp_path: Path
+    page: Page, quorum: Quorum, ui: Ui, tmp_path: Path
 ) -> None:
     with blocking.connect(quorum.endpoints) as client, Ui(tmp_path, quorum.endpoints) as second:
         client.acquire("clinic/a", "annsmith", duration="never")

@@ -7,8 +7,7 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.cli.ui.feed import SETS_MAX
-from leaderlease.local.quorum import LocalQuorum
-from support.processes import succeed, type_in
+from support.processes import Quorum, succeed, type_in
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S
 
@@ -21,7 +20,7 @@ KEYS = 17
 
 
 @pytest.fixture(scope="module")
-def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+def client(quorum: Quorum) -> Iterator[blocking.Client]:
     """A client that holds many keys, and all shards but one."""
     with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as made:
         made.declare("shop/idle", keys=True)
@@ -106,7 +105,7 @@ def test_of_too_many_sets_the_shards_are_counted_first(ui: Ui, client: blocking.
     assert sum(row["parts"]["held"] is not None for row in tab.leases.values()) == SETS_MAX
 
 
-def test_row_and_pane_agree_about_a_silent_owner(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+def test_row_and_pane_agree_about_a_silent_owner(page: Page, ui: Ui, quorum: Quorum) -> None:
     from playwright.sync_api import expect
 
     from support.browser import row_of
@@ -123,7 +122,7 @@ def test_row_and_pane_agree_about_a_silent_owner(page: Page, ui: Ui, quorum: Loc
     expect(row_of(page, "mill/queues").locator(".warn")).to_have_text("Owner silent")
 
 
-def test_row_and_get_name_a_mode_that_admits_no_holder(page: Page, ui: Ui, quorum: LocalQuorum) -> None:
+def test_row_and_get_name_a_mode_that_admits_no_holder(page: Page, ui: Ui, quorum: Quorum) -> None:
     from playwright.sync_api import expect
 
     from support.browser import row_of

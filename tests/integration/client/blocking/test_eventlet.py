@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import Program
 from support.tables import first_in_ci
 
@@ -105,23 +105,23 @@ with blocking.connect(endpoint, wait=30) as client:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as made:
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as made:
         yield made
 
 
-def run(source: str, nodes: LocalQuorum, folder: Path) -> tuple[int, str]:
+def run(source: str, nodes: Quorum, folder: Path) -> tuple[int, str]:
     program = Program("application", folder / "log")
     program.launch([sys.executable, "-P", "-c", QUIET + source, nodes.endpoints[0], f"shop/{uuid.uuid4().hex}"])
     return program.exit_code(), program.output
 
 
 @pytest.mark.parametrize(("case", "patch"), first_in_ci(product(PROGRAMS, PATCHES)))
-def test_event_loop_of_a_client_disturbs_no_other(nodes: LocalQuorum, tmp_path: Path, case: str, patch: str) -> None:
+def test_event_loop_of_a_client_disturbs_no_other(nodes: Quorum, tmp_path: Path, case: str, patch: str) -> None:
     assert run(PATCHES[patch] + PRELUDE + PROGRAMS[case], nodes, tmp_path) == (0, "")
 
 
 @pytest.mark.slow
-def test_clients_work_on_the_asyncio_hub(nodes: LocalQuorum, tmp_path: Path) -> None:
+def test_clients_work_on_the_asyncio_hub(nodes: Quorum, tmp_path: Path) -> None:
     hub = "import os; os.environ['EVENTLET_HUB'] = 'asyncio'\n"
     assert run(hub + PATCHES["first"] + PRELUDE + PROGRAMS["first client closes first"], nodes, tmp_path) == (0, "")

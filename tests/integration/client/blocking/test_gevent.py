@@ -10,7 +10,7 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.cli.bench.sessions import CA_FILE, tls_options
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import Program
 from support.tables import first_in_ci
 from support.waiting import until
@@ -222,13 +222,13 @@ Start = Callable[..., tuple[Program, str]]
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as made:
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as made:
         yield made
 
 
 @pytest.fixture
-def start(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Start]:
+def start(nodes: Quorum, tmp_path: Path) -> Iterator[Start]:
     program = Program("application", tmp_path / "log")
 
     def launch(source: str, patch: str = "first") -> tuple[Program, str]:
@@ -249,7 +249,7 @@ def test_no_greenlet_of_the_application_sees_the_event_loop(start: Start, patch:
 
 
 @pytest.mark.slow
-def test_busy_greenlet_stops_neither_renewals_nor_events(start: Start, nodes: LocalQuorum) -> None:
+def test_busy_greenlet_stops_neither_renewals_nor_events(start: Start, nodes: Quorum) -> None:
     program, name = start(BUSY)
     until("the lease is renewed", lambda: program.output)
     with blocking.connect(nodes.endpoints) as client:
@@ -312,7 +312,7 @@ def test_client_connects_with_tls(tmp_path: Path, patch: str) -> None:
     before = f"{quiet}; import sys; from leaderlease import blocking; endpoint, name = sys.argv[1:]{TLS}"
     patches = {**PATCHES, "after a connection": before + PATCHES["first"]}
     program = Program("application", tmp_path / "log")
-    with LocalQuorum(tmp_path, 1, options=tls_options(tmp_path)) as nodes:
+    with Quorum(tmp_path, 1, options=tls_options(tmp_path)) as nodes:
         source = patches[patch] + PRELUDE + TLS
         program.launch([sys.executable, "-P", "-c", source, nodes.endpoints[0], str(tmp_path / CA_FILE)])
         assert (program.exit_code(), program.output) == (0, "")

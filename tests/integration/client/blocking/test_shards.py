@@ -11,15 +11,15 @@ from contextlib import contextmanager
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
 from support.holder_fixtures import own_nodes
+from support.processes import Quorum
 from support.waiting import PATIENCE_S, until
 
 __all__ = ["own_nodes"]
 
 
 @pytest.fixture
-def client(own_nodes: LocalQuorum) -> Iterator[blocking.Client]:
+def client(own_nodes: Quorum) -> Iterator[blocking.Client]:
     with blocking.connect(own_nodes.endpoints) as made:
         yield made
 
@@ -44,7 +44,7 @@ def exit_at_signal() -> Iterator[None]:
         signal.signal(signal.SIGUSR1, previous)
 
 
-def test_candidates_share_shards_and_close_releases_them(own_nodes: LocalQuorum, client: blocking.Client) -> None:
+def test_candidates_share_shards_and_close_releases_them(own_nodes: Quorum, client: blocking.Client) -> None:
     name = declare(client, 4)
     owners: dict[int, str] = {}
     leases = []

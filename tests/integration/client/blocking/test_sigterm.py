@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import Program
 from support.refusals import names
 from support.waiting import until
@@ -71,7 +71,7 @@ def slow(*forms: str) -> list[object]:
 
 @pytest.fixture(scope="module")
 def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[blocking.Client]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum, blocking.connect(quorum.endpoints) as made:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as quorum, blocking.connect(quorum.endpoints) as made:
         yield made
 
 

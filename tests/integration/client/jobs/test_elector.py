@@ -21,8 +21,8 @@ import pytest
 from leaderlease import ConfigError, Elector, LeaseLost, LeaseRefused, blocking
 from leaderlease.client import election
 from leaderlease.client.jobs import elector_campaign
-from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.program import free_ports
 from support.waiting import PATIENCE_S, until, until_async
 
@@ -33,7 +33,7 @@ WAITS = "no new job starts until these have ended"
 @pytest.fixture(scope="module")
 def admin(tmp_path_factory):
     with (
-        LocalQuorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as quorum,
+        Quorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as quorum,
         blocking.connect(quorum.endpoints) as client,
     ):
         yield client
@@ -178,7 +178,7 @@ def test_construction_opens_nothing_and_a_second_start_changes_nothing(admin, na
 
 async def test_calls_stop_waiting_for_an_absent_quorum_and_run_once_it_is_there(start, tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(elector_campaign, "FIRST_ANSWER_S", 0.2)
-    quorum = LocalQuorum(tmp_path, 1)
+    quorum = Quorum(tmp_path, 1)
     leader = start(endpoints=quorum.endpoints, duration=LONG_LEASE)
     assert await leader.only(asyncio.sleep)(0, "ran") is None
     assert term_of(leader) is None

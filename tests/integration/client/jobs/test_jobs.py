@@ -20,9 +20,9 @@ from leaderlease import ConfigError, Jobs, LeaseLost, blocking, current_run
 from leaderlease.client.jobs import execution
 from leaderlease.client.queries import read_record
 from leaderlease.client.sdk import connect
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session.job_records import FAILED, SUCCEEDED
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.program import Program
 from support.refusals import names, raises
 from support.tables import first_in_ci
@@ -35,7 +35,7 @@ BERLIN = ZoneInfo("Europe/Berlin")
 @pytest.fixture(scope="module")
 def admin(tmp_path_factory):
     with (
-        LocalQuorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as quorum,
+        Quorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as quorum,
         blocking.connect(quorum.endpoints) as client,
     ):
         client.declare("shop/jobs", keys=True, duration=LONG_LEASE)

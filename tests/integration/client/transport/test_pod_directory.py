@@ -13,9 +13,9 @@ import leaderlease
 from leaderlease import blocking
 from leaderlease.cli.options import credentials_of
 from leaderlease.client.election import campaign
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum
+from support.processes import Quorum
 from support.waiting import PATIENCE_S, until
 
 
@@ -82,7 +82,7 @@ async def test_candidate_waits_for_the_declaration_of_the_lease_that_its_label_n
     directory: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Helm creates pods before their LeaderLease."""
-    with LocalQuorum(directory / "quorum", 1, auto_declare=False) as nodes:
+    with Quorum(directory / "quorum", 1, auto_declare=False) as nodes:
         async with leaderlease.connect(nodes.endpoints) as client:
             with pytest.raises(leaderlease.LeaseRefused):
                 await campaign(client, "shop/other", "alice", None)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.program import STOP_S
 from support.sidecars import Sidecar
 
@@ -69,7 +69,7 @@ def test_program_exits_with_connection_error_while_dns_lookup_hangs(program: str
 @pytest.mark.usefixtures("silence")
 def test_run_exits_when_command_finishes_even_if_dns_lookup_hangs(tmp_path: Path) -> None:
     """The lookup of the first endpoint hangs, but the second endpoint is reachable."""
-    with LocalQuorum(tmp_path / "quorum", 1) as quorum:
+    with Quorum(tmp_path / "quorum", 1) as quorum:
         endpoints = ",".join([SILENT, *quorum.endpoints])
         command = [sys.executable, "-m", "leaderlease", "run", "--lease", "shop/job", "--endpoints", endpoints]
         done = subprocess.run([*command, "--", "true"], capture_output=True, text=True, timeout=2 * STOP_S)

@@ -11,10 +11,10 @@ import trustme
 import leaderlease
 from leaderlease import blocking
 from leaderlease.client.transport.variables import TLS, TLS_CA, TLS_CERT, TLS_KEY, TOKEN_FILE
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire import session as wire
 from support.certificates import issue_files
 from support.fakenode import FakeQuorum
+from support.processes import Quorum
 from support.waiting import PATIENCE_S
 
 
@@ -30,7 +30,7 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path, 
 def secured(files: tuple[Path, Path, Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     cert, key, ca = files
     options = (f"--tls-cert={cert}", f"--tls-key={key}", f"--tls-ca={ca}", "--tls-client-auth")
-    with LocalQuorum(tmp_path / "quorum", 1, options=options) as nodes:
+    with Quorum(tmp_path / "quorum", 1, options=options) as nodes:
         monkeypatch.setenv("LEADERLEASE_ENDPOINTS", nodes.endpoints[0])
         yield nodes.endpoints[0]
 

@@ -12,9 +12,9 @@ import pytest
 
 import leaderlease
 from leaderlease.controller.connections.watcher import QuorumWatcher
-from leaderlease.local.quorum import LocalQuorum
 from support.controller import Listener
 from support.durations import LONG_LEASE, SHORT_LEASE
+from support.processes import Quorum
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until_async
 
@@ -22,8 +22,8 @@ NAME = "shop/billing"
 
 
 @pytest.fixture
-def nodes(tmp_path: Path) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path) as made:
+def nodes(tmp_path: Path) -> Iterator[Quorum]:
+    with Quorum(tmp_path) as made:
         yield made
 
 
@@ -47,7 +47,7 @@ async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumWatcher, 
 
 
 @contextlib.asynccontextmanager
-async def doomed(nodes: LocalQuorum, lock_delay: str = "0s") -> AsyncIterator[None]:
+async def doomed(nodes: Quorum, lock_delay: str = "0s") -> AsyncIterator[None]:
     """Hold the lease, and disconnect without releasing it when the block exits."""
     with Relay(nodes.endpoints) as relay:
         async with leaderlease.connect(relay.endpoints) as client:
@@ -57,14 +57,14 @@ async def doomed(nodes: LocalQuorum, lock_delay: str = "0s") -> AsyncIterator[No
             relay.cut()
 
 
-async def until_vacant(nodes: LocalQuorum) -> None:
+async def until_vacant(nodes: Quorum) -> None:
     """Wait until a majority reports the lease as vacant."""
     async with asyncio.timeout(PATIENCE_S), leaderlease.connect(nodes.endpoints) as client:
         while (info := await client.get(NAME)) is not None and info.state != "vacant":  # noqa: ASYNC110
             await asyncio.sleep(0.05)
 
 
-async def test_lock_delay_is_noticed_although_no_transition_marks_its_start(nodes: LocalQuorum) -> None:
+async def test_lock_delay_is_noticed_although_no_transition_marks_its_start(nodes: Quorum) -> None:
     async with following(nodes.endpoints) as (watcher, named):
         async with doomed(nodes, lock_delay="1m"):
             await until_async(lambda: named[-1] == "a")
@@ -73,7 +73,7 @@ async def test_lock_delay_is_noticed_although_no_transition_marks_its_start(node
 
 
 @pytest.mark.slow
-async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_different_times(nodes: LocalQuorum) -> None:
+async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_different_times(nodes: Quorum) -> None:
     """The test restarts the nodes that the operator does not watch, which delays their lease timers.
 
     When those timers expire, the watched node sends no event.
@@ -83,25 +83,25 @@ async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_differe
         async with doomed(nodes):
             await until_async(lambda: named[-1] == "a")
         for node in others:
-            nodes.kill(node)
-            nodes.start_node(node)
-        await nodes.until_ready()
+            node.kill()
+            nodes.launch(node)
+        await asyncio.to_thread(nodes.wait_ready)
         await until_vacant(nodes)
         await until_async(lambda: watcher.is_history_known and watcher.history(NAME).holder is None)
         assert named == ["", "a", ""]
 
 
 @pytest.mark.slow
-async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: LocalQuorum) -> None:
+async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: Quorum) -> None:
     async with following(nodes.endpoints) as (watcher, named):
         async with doomed(nodes):
             await until_async(lambda: named[-1] == "a")
         await until_async(lambda: named[-1] == "")
         before = watcher.history(NAME)
         for node in nodes.nodes:
-            nodes.kill(node)
+            node.kill()
         await until_async(lambda: not watcher.settled_view.is_available)
-        nodes.launch()
+        nodes.launch_all()
         await until_async(lambda: watcher.settled_view.is_available and watcher.is_history_known)
         await until_vacant(nodes)
         assert named == ["", "a", ""]
@@ -109,19 +109,19 @@ async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: Lo
 
 
 @pytest.mark.slow
-async def test_operator_ignores_an_expired_holder_reported_by_a_restarted_node(nodes: LocalQuorum) -> None:
+async def test_operator_ignores_an_expired_holder_reported_by_a_restarted_node(nodes: Quorum) -> None:
     async with doomed(nodes):
         pass
     await until_vacant(nodes)
-    nodes.kill(nodes.nodes[0])
-    nodes.start_node(nodes.nodes[0])
-    await nodes.until_ready()
+    nodes.nodes[0].kill()
+    nodes.launch(nodes.nodes[0])
+    await asyncio.to_thread(nodes.wait_ready)
     async with following(nodes.endpoints[:1]) as (watcher, named):
         assert (watcher.history(NAME).term, named) == (1, [""])
 
 
 @pytest.mark.slow
-async def test_reconnected_operator_clears_the_holder_of_a_lease_removed_by_compaction(nodes: LocalQuorum) -> None:
+async def test_reconnected_operator_clears_the_holder_of_a_lease_removed_by_compaction(nodes: Quorum) -> None:
     with Relay(nodes.endpoints) as relay:
         async with following(relay.endpoints) as (watcher, named), leaderlease.connect(nodes.endpoints) as client:
             lease = await client.acquire(NAME, "a", duration=LONG_LEASE, timeout=PATIENCE_S)

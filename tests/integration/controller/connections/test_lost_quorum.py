@@ -9,15 +9,15 @@ import msgspec
 import pytest
 
 from leaderlease.controller.connections.watcher import QuorumWatcher
-from leaderlease.local.quorum import LocalQuorum
 from support.controller import Listener
 from support.observations import HEALTHY
+from support.processes import Quorum
 
 
 class Watched:
     """A quorum watcher with a helper that waits for changes to its view."""
 
-    def __init__(self, nodes: LocalQuorum) -> None:
+    def __init__(self, nodes: Quorum) -> None:
         self._news = asyncio.Event()
         self.told = 0
         self.watcher = QuorumWatcher(
@@ -40,18 +40,18 @@ class Watched:
 async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
     """Nodes report blank disks on their client port, which distinguishes them from unreachable nodes."""
     options = ("--known-clusters", str(tmp_path / "known"))
-    with LocalQuorum(tmp_path / "data", options=options) as nodes:
+    with Quorum(tmp_path / "data", options=options) as nodes:
         seen = Watched(nodes)
         seen.watcher.start()
         try:
             await seen.until(lambda watcher: watcher.settled_view.is_available)
             assert not seen.watcher.view.is_lost
             for node in nodes.nodes:
-                nodes.kill(node)
+                node.kill()
                 shutil.rmtree(node.data)
             await seen.until(lambda watcher: not watcher.settled_view.is_known)
             assert not seen.watcher.view.is_lost, "unreachable nodes do not imply lost disks"
-            nodes.launch()
+            nodes.launch_all()
             await seen.until(lambda watcher: watcher.settled_view.is_lost)
             assert not seen.watcher.settled_view.is_available
         finally:
@@ -59,13 +59,13 @@ async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
 
 
 async def test_wait_for_an_era_is_told_apart_from_nodes_that_do_not_answer(tmp_path: Path) -> None:
-    nodes = LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
+    nodes = Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
     seen = Watched(nodes)
     seen.watcher.start()
     try:
-        nodes.launch()
+        nodes.launch_all()
         await seen.until(lambda watcher: watcher.settled_view.awaits_era)
-        nodes.kill(nodes.nodes[0])
+        nodes.nodes[0].kill()
         await seen.until(lambda watcher: not watcher.settled_view.awaits_era)
     finally:
         await seen.watcher.stop()

@@ -15,24 +15,22 @@ from leaderlease.controller.connections import member_sessions
 from leaderlease.controller.connections.member_sessions import MemberSessions
 from leaderlease.controller.connections.watcher import POLL_TIMEOUT_S, QuorumWatcher
 from leaderlease.controller.pki.expiry import Validity, read_validity
-from leaderlease.local.quorum import LocalQuorum
 from support.certificates import issue_files, write
 from support.controller import Listener
+from support.processes import Quorum
 from support.waiting import until_async
 
 PATIENT_S = 20.0
 
 
 @asynccontextmanager
-async def serving(
-    folder: Path, size: int, **validity: datetime.datetime
-) -> AsyncIterator[tuple[LocalQuorum, ClientTls]]:
+async def serving(folder: Path, size: int, **validity: datetime.datetime) -> AsyncIterator[tuple[Quorum, ClientTls]]:
     cert, key, ca = issue_files(trustme.CA(), folder / "tls", **validity)
-    with LocalQuorum(folder, size, options=(f"--tls-cert={cert}", f"--tls-key={key}", f"--tls-ca={ca}")) as quorum:
+    with Quorum(folder, size, options=(f"--tls-cert={cert}", f"--tls-key={key}", f"--tls-ca={ca}")) as quorum:
         yield quorum, ClientTls(None, None, write(folder / "trusted.crt", ca.read_bytes()))
 
 
-async def until_handshake_shows(quorum: LocalQuorum, tls: ClientTls, validity: Validity | None) -> None:
+async def until_handshake_shows(quorum: Quorum, tls: ClientTls, validity: Validity | None) -> None:
     async with asyncio.timeout(60):
         while await read_validity(quorum.endpoints[0], tls.context) != validity:  # noqa: ASYNC110
             await asyncio.sleep(0.2)
@@ -92,8 +90,8 @@ async def test_view_follows_a_node_that_hangs_and_then_restarts(tmp_path: Path) 
             node.process.send_signal(signal.SIGSTOP)
             assert node.endpoint not in await sessions.statuses(quorum.endpoints)
             await until_async(lambda: members()[2] == ("Unreachable", 1))
-            quorum.kill(node)
-            quorum.start_node(node)
+            node.kill()
+            quorum.launch(node)
             await until_async(lambda: members()[2] == ("Healthy", 2))
         finally:
             node.process.send_signal(signal.SIGCONT)
@@ -105,9 +103,9 @@ async def test_node_that_has_restarted_between_two_calls_answers_the_second(tmp_
         sessions = MemberSessions({"tls": tls.context}, PATIENT_S)
         try:
             before = await sessions.statuses(quorum.endpoints)
-            quorum.kill(quorum.nodes[0])
-            quorum.start_node(quorum.nodes[0])
-            await quorum.until_ready()
+            quorum.nodes[0].kill()
+            quorum.launch(quorum.nodes[0])
+            await asyncio.to_thread(quorum.wait_ready)
             after = await sessions.statuses(quorum.endpoints)
             assert [one.incarnation for one in (*before.values(), *after.values())] == [1, 2]
         finally:

@@ -13,21 +13,21 @@ from leaderlease.controller.connections.marks import Claim
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.errors import LeaseRefused
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import Spec, Transition
 from support.controller import Listener
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.waiting import until, until_async
 
 
 @pytest.fixture(scope="module")
-def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as made:
+def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
+    with Quorum(tmp_path_factory.mktemp("quorum"), 1) as made:
         yield made
 
 
 @pytest.mark.parametrize("kind", ["state", "resync"])
-async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQuorum, kind: str) -> None:
+async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: Quorum, kind: str) -> None:
     """A newly started node reports no holder, so the watcher checks with a majority before reporting a lost leader."""
     name = f"shop/{kind}"
     changed: asyncio.Queue[str] = asyncio.Queue()
@@ -53,7 +53,7 @@ async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQu
         await watcher.stop()
 
 
-async def test_declaration_that_another_cluster_has_just_marked_is_not_written(quorum: LocalQuorum) -> None:
+async def test_declaration_that_another_cluster_has_just_marked_is_not_written(quorum: Quorum) -> None:
     name, spec = "shop/marked", Spec(3_000, source="kubernetes")
     east, west = (
         QuorumWatcher("default", quorum.endpoints, {}, Listener(), claim=partial(Claim, one))
@@ -77,7 +77,7 @@ async def test_declaration_that_another_cluster_has_just_marked_is_not_written(q
         await asyncio.gather(east.stop(), west.stop())
 
 
-async def test_unready_pods_are_reported_to_nodes(quorum: LocalQuorum) -> None:
+async def test_unready_pods_are_reported_to_nodes(quorum: Quorum) -> None:
     """The responsible operator replica sends the set of unready pods whenever the set changes."""
     watcher = QuorumWatcher("default", quorum.endpoints, {}, Listener())
     told: list[set[str] | None] = [None]

@@ -8,19 +8,19 @@ from msgspec.structs import replace
 
 from leaderlease.client.blocking.client import connect
 from leaderlease.errors import ConfigError
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig, check_config, parse_peers
 from leaderlease.node.lifecycle.decision import Wait
 from support.durations import SHORT_LEASE
 from support.founders import decision_after, ready_founder
 from support.nodes import CLUSTER
+from support.processes import Quorum
 
 LEASE = "shop/billing"
 ERA_1 = 1 << 40
 
 
-def _begun(data: Path, *options: str) -> LocalQuorum:
-    return LocalQuorum(data, options=options)
+def _begun(data: Path, *options: str) -> Quorum:
+    return Quorum(data, options=options)
 
 
 def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path) -> None:

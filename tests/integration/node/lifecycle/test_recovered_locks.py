@@ -13,7 +13,7 @@ import pytest
 
 from leaderlease.client.blocking.client import connect
 from leaderlease.errors import LeaseRefused
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.stored import until_stored
 from support.waiting import PATIENCE_S, until
 
@@ -23,18 +23,18 @@ FLOOR = 1 << 40
 
 
 @contextlib.contextmanager
-def recovered(old: LocalQuorum, *options: str, lost: int = 2, era: int = 1) -> Iterator[LocalQuorum]:
+def recovered(old: Quorum, *options: str, lost: int = 2, era: int = 1) -> Iterator[Quorum]:
     """Stop all nodes, delete the disks of the first ``lost`` nodes, and recover the cluster on the same ports."""
     for node in old.nodes:
-        old.kill(node)
+        node.kill()
     for node in old.nodes[:lost]:
         shutil.rmtree(node.data)
-    with LocalQuorum(old.data, options=("--era", str(era), "--longest-grant", "1s", *options)) as quorum:
+    with Quorum(old.data, options=("--era", str(era), "--longest-grant", "1s", *options)) as quorum:
         assert quorum.endpoints == old.endpoints
         yield quorum
 
 
-def cli(quorum: LocalQuorum, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
+def cli(quorum: Quorum, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "leaderlease", *arguments, "--endpoints", ",".join(quorum.endpoints)]
     return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
@@ -42,7 +42,7 @@ def cli(quorum: LocalQuorum, *arguments: str | Path) -> subprocess.CompletedProc
 def test_permanent_locks_stay_blocked_after_recovery_until_an_admin_unblocks_them(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as former:
+    with Quorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as former:
         former.declare(BILLING, duration="1s", identities=["alice"])
         former.declare(DECLARED_LOCK, duration="never")
         alice = former.acquire(LOCK, "alice", duration="never")
@@ -85,7 +85,7 @@ def test_permanent_locks_stay_blocked_after_recovery_until_an_admin_unblocks_the
 
 @pytest.mark.slow
 def test_recovery_blocks_permanent_locks_even_if_all_disks_were_lost(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path) as old, connect(old.endpoints, timeout=PATIENCE_S) as client:
+    with Quorum(tmp_path) as old, connect(old.endpoints, timeout=PATIENCE_S) as client:
         alice = client.acquire(LOCK, "alice", duration="never")
         with recovered(old, lost=3):
             assert alice.lost.wait(PATIENCE_S)
@@ -97,7 +97,7 @@ def test_recovery_blocks_permanent_locks_even_if_all_disks_were_lost(tmp_path: P
 
 @pytest.mark.slow
 def test_flag_that_unblocks_permanent_locks_applies_to_only_one_recovery(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as client:
+    with Quorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as client:
         client.acquire(LOCK, "alice", duration="never")
         until_stored(old.nodes[2:], LOCK, 1)
         with recovered(old, "--locks-ended") as first:

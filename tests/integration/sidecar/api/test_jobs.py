@@ -35,12 +35,12 @@ from integration.sidecar.api.test_locks import (
 from leaderlease import blocking
 from leaderlease.base.open_files import raise_limit
 from leaderlease.conventions.sidecar import FILE_TERMINATING, VARIABLE_POD_LABEL
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.sidecar.api.jobs import ASKING_MAX, RUNS_MAX
 from leaderlease.sidecar.api.locks import FILES_MAX
 from support.keys import BAD_KEYS, refusal_of
 from support.manual import block
 from support.prerequisites import require
+from support.processes import Quorum
 from support.program import free_ports
 from support.refusals import refused
 from support.relay import Relay
@@ -119,7 +119,7 @@ def test_two_sidecars_run_each_tick_once(sidecars: Sidecars, jobs: str) -> None:
 
 
 @pytest.mark.slow
-def test_python_and_a_sidecar_share_the_ticks_of_one_job(nodes: LocalQuorum, sidecars: Sidecars, jobs: str) -> None:
+def test_python_and_a_sidecar_share_the_ticks_of_one_job(nodes: Quorum, sidecars: Sidecars, jobs: str) -> None:
     sidecar = start(sidecars, jobs)
     runs: list[tuple[int, str]] = []
     python = leaderlease.Jobs(endpoints=nodes.endpoints)
@@ -136,7 +136,7 @@ def test_python_and_a_sidecar_share_the_ticks_of_one_job(nodes: LocalQuorum, sid
 
 @pytest.mark.slow
 def test_python_takes_over_the_tick_of_a_sidecar_which_then_sees_its_result(
-    nodes: LocalQuorum, sidecars: Sidecars, jobs: str
+    nodes: Quorum, sidecars: Sidecars, jobs: str
 ) -> None:
     sidecar, name = start(sidecars, jobs), f"{jobs}/report"
     first = until_run(sidecar, name)
@@ -208,7 +208,7 @@ def test_pod_that_is_ending_starts_no_job_but_finishes_its_run(sidecars: Sidecar
 
 
 @contextmanager
-def slow_start(nodes: LocalQuorum, folder: Path, jobs: str) -> Iterator[tuple[Sidecar, HTTPConnection, Relay]]:
+def slow_start(nodes: Quorum, folder: Path, jobs: str) -> Iterator[tuple[Sidecar, HTTPConnection, Relay]]:
     """Yield while a sidecar with a slow network has the lease of ``report``, and has not answered its caller."""
     with Relay(nodes.endpoints[:1]) as relay, closing(Sidecars(folder, relay.endpoints)) as sidecars:
         sidecar = start(sidecars, jobs)
@@ -220,7 +220,7 @@ def slow_start(nodes: LocalQuorum, folder: Path, jobs: str) -> Iterator[tuple[Si
 
 
 @pytest.mark.slow
-def test_caller_that_disconnects_during_its_start_leaves_no_lock(nodes: LocalQuorum, jobs: str, tmp_path: Path) -> None:
+def test_caller_that_disconnects_during_its_start_leaves_no_lock(nodes: Quorum, jobs: str, tmp_path: Path) -> None:
     with slow_start(nodes, tmp_path, jobs) as (sidecar, caller, relay):
         caller.close()
         until("the key is free", lambda: not is_held(nodes, f"{jobs}/report"), timeout_s=PATIENCE_S / 4)
@@ -229,9 +229,7 @@ def test_caller_that_disconnects_during_its_start_leaves_no_lock(nodes: LocalQuo
         until_run(sidecar, f"{jobs}/report")
 
 
-def test_sidecar_that_is_stopped_during_a_start_stays_for_the_run(
-    nodes: LocalQuorum, jobs: str, tmp_path: Path
-) -> None:
+def test_sidecar_that_is_stopped_during_a_start_stays_for_the_run(nodes: Quorum, jobs: str, tmp_path: Path) -> None:
     with slow_start(nodes, tmp_path, jobs) as (sidecar, caller, relay):
         terminate(sidecar)
         run = json.load(caller.getresponse())
@@ -241,7 +239,7 @@ def test_sidecar_that_is_stopped_during_a_start_stays_for_the_run(
 
 
 @pytest.mark.parametrize("count", [3 * ASKING_MAX, pytest.param(RUNS_MAX, marks=pytest.mark.slow)])
-def test_all_jobs_of_one_tick_run_beside_a_lock(nodes: LocalQuorum, sidecars: Sidecars, jobs: str, count: int) -> None:
+def test_all_jobs_of_one_tick_run_beside_a_lock(nodes: Quorum, sidecars: Sidecars, jobs: str, count: int) -> None:
     raise_limit(FILES_MAX)
     declare(nodes, f"{jobs}-more")
     sidecar = start(sidecars, jobs, "--locks", f"{jobs}-more")
@@ -266,12 +264,12 @@ def test_all_jobs_of_one_tick_run_beside_a_lock(nodes: LocalQuorum, sidecars: Si
 
 @pytest.mark.slow
 def test_jobs_leave_a_low_limit_of_open_files_to_locks(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path / "quorum", 1) as nodes, closing(Sidecars(tmp_path, nodes.endpoints)) as sidecars:
+    with Quorum(tmp_path / "quorum", 1) as nodes, closing(Sidecars(tmp_path, nodes.endpoints)) as sidecars:
         declare(nodes, "jobs")
         sidecar = start(sidecars, "jobs")
         held = lock(sidecar, "jobs/lock").json["id"]
         resource.prlimit(sidecar.process.pid, resource.RLIMIT_NOFILE, (256, 256))
-        nodes.kill(nodes.nodes[0])
+        nodes.nodes[0].kill()
         with ExitStack() as stack:
             callers = [stack.enter_context(closing(begin(sidecar, NEXT, name="jobs/a", **DUE))) for _ in range(300)]
             assert post(sidecar.port, REFRESH, held).status == 200
@@ -326,7 +324,7 @@ def test_bad_requests_about_jobs_are_refused_with_their_field(sidecars: Sidecars
 
 
 @pytest.mark.slow
-def test_sidecar_that_cannot_run_jobs_says_why(nodes: LocalQuorum, sidecars: Sidecars, jobs: str) -> None:
+def test_sidecar_that_cannot_run_jobs_says_why(nodes: Quorum, sidecars: Sidecars, jobs: str) -> None:
     idle = sidecars.make("idle", jobs, "--locks", jobs)
     idle.variables[VARIABLE_POD_LABEL] = ""
     plain = sidecars.start("plain", "no-jobs")
@@ -339,7 +337,7 @@ def test_sidecar_that_cannot_run_jobs_says_why(nodes: LocalQuorum, sidecars: Sid
 
 
 def test_first_request_of_the_manual_loads_the_code_for_jobs_and_gets_its_answer(
-    nodes: LocalQuorum, sidecars: Sidecars
+    nodes: Quorum, sidecars: Sidecars
 ) -> None:
     require(shutil.which("curl"), "no curl")
     declare(nodes, "jobs")

@@ -11,14 +11,14 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from leaderlease.base.http import server
-from leaderlease.local.quorum import LocalQuorum
+from support.processes import Quorum
 from support.refusals import refused
 from support.sidecars import Sidecar, Sidecars, ask
 from support.waiting import PATIENCE_S, until
 
 
 @pytest.fixture(scope="module")
-def leader(nodes: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sidecar]:
+def leader(nodes: Quorum, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sidecar]:
     """A sidecar that holds the leases "first" and "second" and also listens on a pod address."""
     sidecars = Sidecars(tmp_path_factory.mktemp("api"), nodes.endpoints)
     try:

@@ -18,11 +18,11 @@ from leaderlease import blocking
 from leaderlease.base.http.server import CONNECTIONS_MAX, REQUEST_TIMEOUT_S
 from leaderlease.base.open_files import raise_limit
 from leaderlease.conventions.sidecar import VARIABLE_POD_LABEL
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.sidecar.api.locks import LOCKS_MAX, REQUESTS_MAX, WAITING_MAX
 from support.durations import LONG_LEASE
 from support.keys import BAD_KEYS, TEXT_KEYS, refusal_of
 from support.messages import ITSELF
+from support.processes import Quorum
 from support.program import free_ports
 from support.refusals import refused
 from support.sidecars import Reply, Sidecar, Sidecars, ask
@@ -72,19 +72,19 @@ def terminate(sidecar: Sidecar) -> None:
     until("the shutdown begins", lambda: "shutting down" in sidecar.output)
 
 
-def is_held(nodes: LocalQuorum, name: str) -> bool:
+def is_held(nodes: Quorum, name: str) -> bool:
     with blocking.connect(nodes.endpoints) as client:
         info = client.get(f"test/{name}")
     return info is not None and info.holder is not None
 
 
-def declare(nodes: LocalQuorum, name: str) -> None:
+def declare(nodes: Quorum, name: str) -> None:
     with blocking.connect(nodes.endpoints) as client:
         client.declare(f"test/{name}", duration=LONG_LEASE, keys=True)
 
 
 @pytest.fixture
-def jobs(nodes: LocalQuorum, request: pytest.FixtureRequest) -> str:
+def jobs(nodes: Quorum, request: pytest.FixtureRequest) -> str:
     """The short name of a set of locks that only this test uses."""
     name = f"jobs-{zlib.crc32(request.node.nodeid.encode())}"
     declare(nodes, name)
@@ -129,7 +129,7 @@ def test_lock_passes_to_the_caller_that_still_waits(sidecars: Sidecars, jobs: st
     assert "Report:42" not in two.output + two.ask("GET", "/metrics").body.decode()
 
 
-def test_any_text_is_the_same_lock_over_http_and_in_the_sdk(nodes: LocalQuorum, sidecars: Sidecars, jobs: str) -> None:
+def test_any_text_is_the_same_lock_over_http_and_in_the_sdk(nodes: Quorum, sidecars: Sidecars, jobs: str) -> None:
     sidecar = start(sidecars, jobs)
     with blocking.connect(nodes.endpoints) as client:
         for key in ("plain", "verify", *TEXT_KEYS):
@@ -146,9 +146,7 @@ def test_any_text_is_the_same_lock_over_http_and_in_the_sdk(nodes: LocalQuorum, 
     refused(verify(sidecar, "unknown/a", 1), 404)
 
 
-def test_set_with_the_name_of_its_namespace_takes_only_full_names(
-    nodes: LocalQuorum, sidecars: Sidecars, jobs: str
-) -> None:
+def test_set_with_the_name_of_its_namespace_takes_only_full_names(nodes: Quorum, sidecars: Sidecars, jobs: str) -> None:
     declare(nodes, "test")
     sidecar = start(sidecars, jobs, "--locks", "test")
     for name in ("test/report-42", "test/a/b", f"test/{jobs}"):
@@ -205,7 +203,7 @@ def test_bad_requests_for_locks_are_refused(sidecars: Sidecars, jobs: str) -> No
 
 
 def test_p9_terminating_sidecar_serves_an_application_that_finishes_its_requests(
-    nodes: LocalQuorum, sidecars: Sidecars, jobs: str
+    nodes: Quorum, sidecars: Sidecars, jobs: str
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as application:
         sidecar = start(sidecars, jobs, "--drain", f"tcp://127.0.0.1:{application.getsockname()[1]}")
@@ -260,9 +258,7 @@ def test_wait_may_exceed_the_time_limit_of_a_request(sidecars: Sidecars, jobs: s
 
 
 @pytest.mark.slow
-def test_refresh_fails_after_a_step_down_a_loss_or_a_failed_check(
-    nodes: LocalQuorum, sidecars: Sidecars, jobs: str
-) -> None:
+def test_refresh_fails_after_a_step_down_a_loss_or_a_failed_check(nodes: Quorum, sidecars: Sidecars, jobs: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as application, blocking.connect(nodes.endpoints) as client:
         sidecar = start(sidecars, jobs, "--health", f"tcp://127.0.0.1:{application.getsockname()[1]}")
         asked, lost, sick = (lock(sidecar, f"{jobs}/{key}").json for key in "abc")
@@ -359,12 +355,12 @@ def test_p10_caller_that_left_before_its_request_was_read_gets_no_lock(sidecars:
 
 @pytest.mark.slow
 def test_locks_are_unavailable_without_a_majority(tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path / "quorum", 3) as nodes, closing(Sidecars(tmp_path, nodes.endpoints)) as sidecars:
+    with Quorum(tmp_path / "quorum", 3) as nodes, closing(Sidecars(tmp_path, nodes.endpoints)) as sidecars:
         declare(nodes, "jobs")
         sidecar = start(sidecars, "jobs")
         held = lock(sidecar, "jobs/held").json["id"]
         for node in nodes.nodes[1:]:
-            nodes.kill(node)
+            node.kill()
         for name, wait in (("jobs/held", 0), ("jobs/held", 1), ("jobs/free", 0), ("jobs/free", 4)):
             refused(lock(sidecar, name, wait=wait), 503)
         assert post(sidecar.port, REFRESH, held).status == 200
@@ -387,7 +383,7 @@ def test_sidecar_that_is_idle_or_has_no_locks_says_so(sidecars: Sidecars, jobs: 
     assert "leaderlease.sidecar.locks" not in plain.output
 
 
-def test_shards_and_seats_are_not_handed_out_as_locks(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_shards_and_seats_are_not_handed_out_as_locks(nodes: Quorum, sidecars: Sidecars) -> None:
     sidecar = start(sidecars, "mistaken")
     assert lock(sidecar, "mistaken/1").status == 403
     with blocking.connect(nodes.endpoints) as client:
