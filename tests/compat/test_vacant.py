@@ -29,8 +29,7 @@ def quorum(tmp_path: Path) -> Iterator[Quorum]:
         for node in started.nodes:
             stop_cleanly(node)
         asyncio.run(write_released([node.data for node in started.nodes], COUNT))
-        for node in started.nodes:
-            started.launch(node)
+        started.launch_all()
         started.wait_ready()
         yield started
 

@@ -53,8 +53,7 @@ def test_holder_and_term_survive_a_crash_of_all_nodes(tmp_path: Path) -> None:
         first = alice.acquire("test/crash", "alice", duration="never")
         for node in nodes.nodes:
             node.kill()
-        for node in nodes.nodes:
-            nodes.launch(node)
+        nodes.launch_all()
         nodes.wait_ready()
         with blocking.connect(nodes.endpoints) as bob:
             assert not bob.try_acquire("test/crash", "bob", duration="never")

@@ -107,9 +107,7 @@ class Application:
         """Build the program, and check that it leads beside a real sidecar, and ends at SIGTERM without an error."""
         command = getattr(self, f"build_{language}")()
         with ExitStack() as stack:
-            quorum = Quorum(self.folder / "quorum", 1)
-            stack.callback(quorum.stop)
-            quorum.start()
+            quorum = stack.enter_context(Quorum(self.folder / "quorum", 1))
             with blocking.connect(quorum.endpoints) as client:
                 client.declare("test/billing", duration="10m")
             sidecars = Sidecars(self.folder, quorum.endpoints)

@@ -126,5 +126,4 @@ def next_line(process: subprocess.Popen[str]) -> str:
 def signal_nodes(quorum: Quorum, number: int) -> None:
     """Send a signal to every node."""
     for node in quorum.nodes:
-        assert node.process is not None
-        node.process.send_signal(number)
+        node.signal(number)

@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
@@ -185,14 +186,11 @@ def test_client_without_a_certificate_can_see_why_a_node_is_waiting_to_start(
 
     A client without a certificate therefore receives only the reason why the node is waiting.
     """
-    quorum = Quorum(tmp_path, 1, options=(*files.flags(), "--auth", "tokens", "--era", "1"))
-    try:
+    with closing(Quorum(tmp_path, 1, options=(*files.flags(), "--auth", "tokens", "--era", "1"))) as quorum:
         quorum.launch_all()
         status = ("status", "--endpoints", quorum.endpoints[0], "--tls-ca", files.ca)
         until("the node says why it waits", lambda: "era 1 begins" in cli(*status).err)
         assert cli(*status).out.splitlines()[1].split()[2] == "waiting"
-    finally:
-        quorum.stop()
 
 
 def test_each_tls_mismatch_has_its_own_error_message(

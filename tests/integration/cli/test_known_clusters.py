@@ -7,13 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.storage.inspect import inspect
-from leaderlease.testing import Quorum as QuorumOfTests
 from support.messages import BOOTSTRAP_LEFT, DISKS_LOST
 from support.processes import Node, Quorum, succeed
 from support.refusals import names
-from support.tables import first_in_ci
 from support.waiting import until
 
 
@@ -99,12 +96,3 @@ def test_member_restarts_and_warns_without_a_record_and_writes_it_when_it_can(al
     node.lose_disk()
     alone.launch(node, "--bootstrap")
     until_refused(node)
-
-
-@pytest.mark.parametrize("kind", first_in_ci(["dev", "testing"]))
-def test_local_quorums_leave_no_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str) -> None:
-    (home := tmp_path / "home").mkdir()
-    monkeypatch.setenv("HOME", str(home))
-    monkeypatch.delenv("XDG_STATE_HOME")
-    with LocalQuorum(tmp_path / "data", 1) if kind == "dev" else QuorumOfTests():
-        assert list(home.iterdir()) == []

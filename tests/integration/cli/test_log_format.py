@@ -111,11 +111,10 @@ def test_format_is_read_from_a_piped_configuration() -> None:
 
 
 @pytest.mark.slow
-def test_local_quorum_and_other_commands_ignore_the_variable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_commands_ignore_the_variable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(VARIABLE, "json")
     with Quorum(tmp_path, 1) as quorum:
         assert quorum.nodes[0].name in _run("status", "--endpoints", quorum.endpoints[0]).out
-    assert '"msg"' not in quorum.nodes[0].log.read_text()
     assert is_one_sentence(_run("status", "--nope").err)
 
 

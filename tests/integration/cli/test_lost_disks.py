@@ -1,6 +1,5 @@
 """After all disks are lost, nodes wait for an administrator regardless of their flags."""
 
-import http.client
 import shutil
 from pathlib import Path
 
@@ -14,15 +13,8 @@ from support.waiting import until
 
 
 def _get(node: Node, path: str) -> tuple[int, str]:
-    connection = http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=5)
-    try:
-        connection.request("GET", path)
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode()
-    except OSError:
-        return 0, ""
-    finally:
-        connection.close()
+    status, body = node.get(path, 5)
+    return status, body.decode() if status else ""
 
 
 def test_quorum_does_not_bootstrap_again_automatically_after_losing_all_disks(cli: Cli, tmp_path: Path) -> None:
@@ -43,8 +35,8 @@ def test_quorum_does_not_bootstrap_again_automatically_after_losing_all_disks(cl
             assert status == 503
             assert DISKS_LOST in text
             assert cluster[0] in text
-            assert _get(node, "/livez")[0] == 200, "a restart would not help"
-            assert _get(node, "/v1/quorum")[0] == 503
+            assert node.get("/livez")[0] == 200, "a restart would not help"
+            assert node.get("/v1/quorum")[0] == 503
         ran = cli("status", "--endpoints", quorum.endpoints[0])
         assert ran.code == 69
         assert DISKS_LOST in ran.out + ran.err
@@ -68,6 +60,5 @@ def test_node_that_lost_its_disk_cannot_rejoin_without_the_join_flag(cli: Cli, t
         until("it hears one member", lambda: "node-1 (" in (text := _get(blank, "/readyz")[1]) and "voting" in text)
         assert "needs --join" in _get(blank, "/readyz")[1]
         quorum.launch(quorum.nodes[2])
-        assert blank.process is not None
         assert blank.process.wait(30) == 78
-        assert said.BLANK in blank.read_last_error()
+        assert said.BLANK in blank.tail(1)

@@ -51,18 +51,17 @@ def taken() -> Iterator[str]:
         yield f"127.0.0.1:{server.getsockname()[1]}"
 
 
-@pytest.mark.parametrize("guard", first_in_ci(["", "--no-bootstrap", "--await-permit", "--known-clusters=known"]))
+@pytest.mark.parametrize("guard", first_in_ci(["", "--no-bootstrap", "--await-permit", "--known-clusters={}"]))
 def test_restarted_member_warns_if_nothing_keeps_its_bootstrap_from_founding_the_quorum_again(
-    cli: Cli, guard: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    cli: Cli, guard: str, tmp_path: Path
 ) -> None:
-    monkeypatch.chdir(tmp_path)
     with Quorum(tmp_path / "data", 1, options=(f"--bootstrap-listen={LISTEN_S}",)) as quorum:
         (node,) = quorum.nodes
         assert "--bootstrap" not in node.log.read_text()
         ran = cli("status", "--endpoints", node.endpoint)
         assert (ran.code, "warning: node-0: --bootstrap is still set" in ran.out) == (0, True)
         node.kill()
-        quorum.launch(node, *guard.split())
+        quorum.launch(node, *(word.format(tmp_path / "known") for word in guard.split()))
         quorum.wait_ready()
         assert node.log.read_text().count("--bootstrap is still set") == (0 if guard else 1)
         assert ("--bootstrap" in cli("status", "--endpoints", node.endpoint).out) == (not guard)

@@ -91,9 +91,9 @@ class Site:
 
 
 @contextlib.contextmanager
-def running(folder: Path, *options: str) -> Iterator[Site]:
+def running(folder: Path, *options: str, **variables: str) -> Iterator[Site]:
     own = issue_files(AUTHORITY, folder / "server", not_before=in_days(-1), not_after=in_days(90))
-    with Quorum(folder / "nodes", 1, options=(*flags(own), *options)) as quorum:
+    with Quorum(folder / "nodes", 1, options=(*flags(own), *options), environment=variables) as quorum:
         yield Site(quorum, issue_files(AUTHORITY, folder / "admin"))
 
 
@@ -164,7 +164,6 @@ def test_expired_certificate_is_named_everywhere_until_its_file_is_renewed(
 def test_each_fault_of_a_certificate_is_named_on_both_event_loops(
     cli: Cli,
     tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
     make: Callable[[Path], Files],
     cause: str,
     at_client: str,
@@ -174,9 +173,8 @@ def test_each_fault_of_a_certificate_is_named_on_both_event_loops(
 ) -> None:
     if not has_uvloop:
         (tmp_path / "uvloop.py").write_text("raise ModuleNotFoundError(name='uvloop')")
-        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
     files = make(tmp_path / "client")
-    with running(tmp_path, "--tls-client-auth") as site:
+    with running(tmp_path, "--tls-client-auth", PYTHONPATH=str(tmp_path)) as site:
         error = failure_of(site.endpoint, files, uvloop.new_event_loop if has_uvloop else None)
         assert error.cause == cause
         names(str(error), at_client)

@@ -3,6 +3,7 @@
 import json
 import shutil
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -68,8 +69,7 @@ def test_inspect_fails_if_the_recovery_counter_file_is_corrupt(cli: Cli, data: P
 
 @pytest.mark.slow
 def test_status_shows_why_node_is_waiting_to_start(cli: Cli, tmp_path: Path) -> None:
-    quorum = Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
-    try:
+    with closing(Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))) as quorum:
         quorum.launch_all()
         status = ("status", "--endpoints", quorum.endpoints[0])
         ran = until("the node answers", lambda: (ran := cli(*status)).out and ran)
@@ -80,5 +80,3 @@ def test_status_shows_why_node_is_waiting_to_start(cli: Cli, tmp_path: Path) -> 
         (node,) = found["nodes"]
         assert (node["state"], node["is_reachable"], found["quorum"]["is_available"]) == ("waiting", False, False)
         names(node["reason"], "era 1 begins")
-    finally:
-        quorum.stop()

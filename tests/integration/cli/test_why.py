@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -280,12 +281,9 @@ def test_failures_of_the_nodes_are_told_apart(cli: Cli, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_nodes_that_wait_for_an_era_say_how_long(cli: Cli, tmp_path: Path) -> None:
-    quorum = Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
-    try:
+    with closing(Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))) as quorum:
         quorum.launch_all()
         answer = until_reason(cli, "why/x", quorum.endpoints[0], "WaitingForEra")
-    finally:
-        quorum.stop()
     assert (answer["code"], "era 1 begins after 1h" in answer["message"]) == (75, True)
 
 
@@ -294,12 +292,9 @@ def test_client_without_a_certificate_also_learns_that_the_nodes_wait_for_an_era
     """These nodes cannot verify a token yet."""
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
     secured = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
-    quorum = Quorum(tmp_path / "data", 1, options=(*secured, "--era", "1", "--longest-grant", "1h"))
-    try:
+    with closing(Quorum(tmp_path / "data", 1, options=(*secured, "--era", "1", "--longest-grant", "1h"))) as quorum:
         quorum.launch_all()
         until_reason(cli, "why/x", quorum.endpoints[0], "WaitingForEra", "--tls-ca", str(ca))
-    finally:
-        quorum.stop()
 
 
 @pytest.mark.slow
@@ -307,7 +302,8 @@ def test_permanent_locks_wait_for_the_confirmation_after_a_recovery(cli: Cli, tm
     with Quorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as client:
         client.acquire("why/carried", "alice", duration="never", timeout=PATIENCE_S)
         quorum.stop()
-    with Quorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "0")) as quorum:
+    quorum.options = ("--era", "1", "--longest-grant", "0")
+    with quorum:
         (endpoint,) = quorum.endpoints
         with Candidate(endpoint, "why/new", "bob", "never") as bob:
             assert lacks(until_reason(cli, "why/new", endpoint, "LocksWaiting")) == {"bob": "Waiting"}

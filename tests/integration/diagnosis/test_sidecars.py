@@ -149,7 +149,9 @@ def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tm
         sidecar.until_leader()
     expect(sidecar, "CannotConnect")
     until("the SDK warns", lambda: "keeps trying" in sidecar.output)
-    with Quorum(tmp_path / "new", 1, first_port=old.nodes[0].client_port):
+    new = Quorum(tmp_path / "new", 1)
+    new.nodes[0].listen_from(old.nodes[0].client_port)
+    with new:
         expect(sidecar, "OtherCluster", "belongs to cluster")
         until("the SDK warns again", lambda: re.search("belongs to cluster.*keeps trying", sidecar.output))
     with old:

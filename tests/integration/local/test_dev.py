@@ -15,11 +15,13 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease.local.quorum import LocalQuorum
+from leaderlease.local.quorum import LocalQuorum  # noqa: TID251
+from leaderlease.testing import Quorum
 from support import messages as said
 from support.durations import LONG_LEASE
 from support.pipes import Pipe
 from support.refusals import names
+from support.tables import first_in_ci
 from support.vanishing import contents
 from support.waiting import PATIENCE_S, until
 from support.wrappers import children
@@ -145,6 +147,23 @@ def test_nodes_do_not_import_modules_from_working_directory(tmp_path: Path, monk
     monkeypatch.chdir(tmp_path)
     with LocalQuorum(tmp_path / "quorum", 1) as quorum:
         assert _term(quorum.nodes[0].client_port) == 1
+
+
+@pytest.mark.parametrize("kind", first_in_ci(["dev", "testing"]))
+def test_local_quorums_leave_no_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str) -> None:
+    (home := tmp_path / "home").mkdir()
+    monkeypatch.setenv("HOME", str(home))
+    monkeypatch.delenv("XDG_STATE_HOME")
+    with LocalQuorum(tmp_path / "data", 1) if kind == "dev" else Quorum():
+        assert list(home.iterdir()) == []
+
+
+@pytest.mark.slow
+def test_nodes_ignore_the_variables_of_the_user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("LEADERLEASE_LOG_FORMAT", "json")
+    with LocalQuorum(tmp_path, 1) as quorum:
+        assert _term(quorum.nodes[0].client_port) == 1
+    assert '"msg"' not in quorum.nodes[0].log.read_text()
 
 
 @pytest.mark.slow

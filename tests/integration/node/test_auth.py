@@ -108,8 +108,7 @@ async def test_token_verification_keys_survive_restart_of_all_nodes(secured: Sec
         await admin.declare("shop/again", duration=LONG_LEASE)
     for node in secured.quorum.nodes:
         node.kill()
-    for node in secured.quorum.nodes:
-        secured.quorum.launch(node)
+    secured.quorum.launch_all()
     secured.quorum.wait_ready()
     async with secured.pod(token(now_s=time.time())) as pod:
         assert await pod.acquire("shop/again", "billing-1", timeout=PATIENCE_S)

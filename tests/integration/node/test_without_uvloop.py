@@ -30,6 +30,10 @@ def uvloop(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyP
     return path
 
 
+def _quorum(folder: Path, size: int, *options: str) -> Quorum:
+    return Quorum(folder, size, options=options, environment={"PYTHONPATH": os.environ["PYTHONPATH"]})
+
+
 def _advice(log: Path) -> list[str]:
     return [line for line in log.read_text().splitlines() if EXTRA in line]
 
@@ -40,7 +44,7 @@ def test_nodes_with_tls_survive_a_crash_stop_cleanly_and_name_the_extra_once(tmp
     authority.configure_trust(tls)
     cert, key, ca = issue_files(authority, tmp_path / "tls")
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca))
-    with Quorum(tmp_path, options=options) as quorum, blocking.connect(quorum.endpoints, tls=tls) as client:
+    with _quorum(tmp_path, 3, *options) as quorum, blocking.connect(quorum.endpoints, tls=tls) as client:
         first = client.acquire("test/loop", "alice", duration="10m", timeout=PATIENCE_S)
         quorum.nodes[0].kill()
         first.release()
@@ -55,7 +59,7 @@ def test_nodes_with_tls_survive_a_crash_stop_cleanly_and_name_the_extra_once(tmp
 
 def test_node_warns_of_an_old_uvloop(tmp_path: Path, uvloop: Path) -> None:
     uvloop.write_text("__version__ = '0.22.1'")
-    with Quorum(tmp_path, 1, options=("--log-level", "error")) as quorum:
+    with _quorum(tmp_path, 1, "--log-level", "error") as quorum:
         [line] = until("the warning", lambda: _advice(quorum.nodes[0].log))
     assert "warning" in line
     assert "0.22.1" in line
@@ -63,7 +67,7 @@ def test_node_warns_of_an_old_uvloop(tmp_path: Path, uvloop: Path) -> None:
 
 def test_node_without_free_descriptors_does_not_flood_its_log_and_serves_again(tmp_path: Path) -> None:
     """After a failed accept, asyncio goes on with as many as the backlog, and logs a traceback for each."""
-    with Quorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as connected:
+    with _quorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as connected:
         [node] = quorum.nodes
         connected.status()
         limits = resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE)

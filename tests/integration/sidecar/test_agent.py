@@ -245,8 +245,7 @@ def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None
             assert (stale["is_stale"], stale["name"], stale["leader"]) == (True, "", "")
             assert sidecar.ask("GET", "/readyz").status == 200
         leader.until_file(is_leader=False)
-        for node in quorum.nodes:
-            quorum.launch(node)
+        quorum.launch_all()
         quorum.wait_ready()
         until("somebody leads again", lambda: leader.is_leader() or standby.is_leader())
         assert max(leader.document()["term"], standby.document()["term"]) > term

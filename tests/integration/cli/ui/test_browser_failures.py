@@ -106,8 +106,7 @@ def test_page_follows_the_loss_of_one_node_then_of_all_and_their_return(
     expect(states).to_have_text(["Unreachable"] * 3)
 
     quorum.nodes.pop().kill()
-    for node in quorum.nodes:
-        quorum.launch(node)
+    quorum.launch_all()
     expect_leader(page, "bob")
     expect(tiles).to_have_text(["Available", "3 of 3", "1", "1"])
 

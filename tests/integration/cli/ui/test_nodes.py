@@ -287,10 +287,9 @@ def test_leases_of_another_cluster_at_the_same_address_replace_the_old_ones(tmp_
     with Ui(tmp_path, [f"127.0.0.1:{port}"]) as ui:
         tab = Tab(ui)
         for holder, terms in (("alice", 2), ("bob", 1)):
-            with (
-                Quorum(tmp_path / holder, 1, first_port=port) as quorum,
-                blocking.connect(quorum.endpoints) as client,
-            ):
+            quorum = Quorum(tmp_path / holder, 1)
+            quorum.nodes[0].listen_from(port)
+            with quorum, blocking.connect(quorum.endpoints) as client:
                 for _ in range(terms - 1):
                     client.acquire("shop/billing", holder).release()
                 client.acquire("shop/billing", holder, duration="never")

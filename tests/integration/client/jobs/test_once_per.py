@@ -38,12 +38,12 @@ from leaderlease import (
     connect,
     current_run,
     once_per,
+    testing,
 )
 from leaderlease.client.jobs import call_history, job_call
 from leaderlease.client.queries import raise_record
-from leaderlease.local.quorum import LocalQuorum
-from leaderlease.testing import Quorum
 from support.durations import LONG_LEASE
+from support.processes import Quorum
 from support.program import free_ports
 from support.refusals import names, raises
 from support.waiting import PATIENCE_S, until
@@ -56,7 +56,7 @@ TICK_S = 1_700_000_000 // HOUR_S * HOUR_S
 @pytest.fixture(scope="module")
 def admin(tmp_path_factory):
     with (
-        LocalQuorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as quorum,
+        Quorum(tmp_path_factory.mktemp("quorum"), 1, auto_declare=False) as quorum,
         blocking.connect(quorum.endpoints) as client,
     ):
         client.declare("shop/jobs", keys=True, duration=LONG_LEASE)
@@ -680,7 +680,7 @@ def test_quorum_of_a_test_knows_no_earlier_call_and_stages_filled_names(name):
     with pytest.raises(OSError):
         new_job()("a", fail(OSError()))
     sync = new_job()
-    with Quorum() as quorum:
+    with testing.Quorum() as quorum:
         with quorum.held_elsewhere(f"{name}-a"):
             assert sync("a", never) is None
         with pytest.raises(OSError):
@@ -783,13 +783,13 @@ def test_call_that_has_waited_in_vain_returns_none_only_if_its_own_period_runs(n
 @pytest.mark.slow
 def test_call_that_loses_the_quorum_during_the_run_of_another_raises(name, tmp_path):
     """That run loses its lease too, and this call would have had to take over."""
-    with LocalQuorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as client, ThreadPoolExecutor() as pool:
+    with Quorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as client, ThreadPoolExecutor() as pool:
         client.declare("shop/jobs", keys=True, duration=LONG_LEASE)
         client.acquire(name, "other")
         asyncio.run(record_start(quorum.endpoints, name, TICK_S))
         waiting = pool.submit(once_per("8s", name, endpoints=quorum.endpoints)(never))
         until("the call waits", lambda: client.get(name).candidates)
-        quorum.kill(quorum.nodes[0])
+        quorum.nodes[0].kill()
         assert isinstance(waiting.exception(), QuorumUnavailable)
 
 

@@ -19,26 +19,23 @@ LEASE = "shop/billing"
 ERA_1 = 1 << 40
 
 
-def _begun(data: Path, *options: str) -> Quorum:
-    return Quorum(data, options=options)
-
-
 def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path) -> None:
     """A term granted before the recovery fails verification.
 
     Restarting with the same ``--era`` does not trigger a second recovery.
     """
     with (
-        _begun(tmp_path) as quorum,
+        Quorum(tmp_path) as quorum,
         connect(quorum.endpoints) as client,
         client.acquire(LEASE, "alice", duration=SHORT_LEASE) as lease,
     ):
         before = lease.term
     for node in quorum.nodes[:2]:
         shutil.rmtree(node.data)
+    quorum.options = ("--era", "1", "--longest-grant", "1s")
     for _ in range(2):
         with (
-            _begun(tmp_path, "--era", "1", "--longest-grant", "1s") as quorum,
+            quorum,
             connect(quorum.endpoints) as client,
             client.acquire(LEASE, "bob", duration=SHORT_LEASE) as lease,
         ):

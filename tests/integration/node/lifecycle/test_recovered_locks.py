@@ -23,14 +23,13 @@ FLOOR = 1 << 40
 
 
 @contextlib.contextmanager
-def recovered(old: Quorum, *options: str, lost: int = 2, era: int = 1) -> Iterator[Quorum]:
+def recovered(quorum: Quorum, *options: str, lost: int = 2, era: int = 1) -> Iterator[Quorum]:
     """Stop all nodes, delete the disks of the first ``lost`` nodes, and recover the cluster on the same ports."""
-    for node in old.nodes:
-        node.kill()
-    for node in old.nodes[:lost]:
+    quorum.close()
+    for node in quorum.nodes[:lost]:
         shutil.rmtree(node.data)
-    with Quorum(old.data, options=("--era", str(era), "--longest-grant", "1s", *options)) as quorum:
-        assert quorum.endpoints == old.endpoints
+    quorum.options = ("--era", str(era), "--longest-grant", "1s", *options)
+    with quorum:
         yield quorum
 
 
