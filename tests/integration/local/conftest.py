@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.errors import ConfigError
-from leaderlease.local.quorum import LocalQuorum
+from leaderlease.local.quorum import LocalQuorum  # noqa: TID251
 from support.program import Program
 from support.waiting import until
 

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 import leaderlease
 from leaderlease.cli.demo import command as demo_command
-from leaderlease.local.quorum import LocalQuorum
+from leaderlease.local.quorum import LocalQuorum  # noqa: TID251
 from support import messages as said
 from support.durations import SHORT_LEASE
 from support.waiting import PATIENCE_S, until

@@ -11,7 +11,7 @@ import leaderlease
 from leaderlease import blocking
 from leaderlease.cli.dev import REPLACES
 from leaderlease.errors import ConfigError
-from leaderlease.local.quorum import LocalNode, LocalQuorum
+from leaderlease.local.quorum import LocalNode, LocalQuorum  # noqa: TID251
 from leaderlease.wire.session.members import Members
 from support.durations import LONG_LEASE
 from support.stored import until_stored
