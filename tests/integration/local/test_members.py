@@ -11,9 +11,9 @@ import leaderlease
 from leaderlease import blocking
 from leaderlease.cli.dev import REPLACES
 from leaderlease.errors import ConfigError
-from leaderlease.local.quorum import LocalNode, LocalQuorum  # noqa: TID251
 from leaderlease.wire.session.members import Members
 from support.durations import LONG_LEASE
+from support.processes import Node, Quorum
 from support.stored import until_stored
 from support.waiting import until
 
@@ -24,9 +24,9 @@ NO_MEMBER = 79
 
 
 @pytest.fixture
-def quorum(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[LocalQuorum]:
+def quorum(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Quorum]:
     """Three nodes, by default with the options of `leaderlease dev`."""
-    with LocalQuorum(tmp_path, options=getattr(request, "param", REPLACES)) as found:
+    with Quorum(tmp_path, options=getattr(request, "param", REPLACES)) as found:
         yield found
 
 
@@ -40,16 +40,16 @@ async def _until(client: leaderlease.Client, epoch: int) -> Members:
             await asyncio.sleep(0.05)
 
 
-def _lose(quorum: LocalQuorum, node: LocalNode) -> int:
+def _lose(quorum: Quorum, node: Node) -> int:
     """Delete a running node's data directory, wait for it to exit, restart it, and return the exit code."""
     assert node.process is not None
     shutil.rmtree(node.data)
     code = node.process.wait(WAIT_S)
-    quorum.start_node(node)
+    quorum.launch(node)
     return code
 
 
-async def test_node_with_lost_disk_rejoins_automatically(quorum: LocalQuorum) -> None:
+async def test_node_with_lost_disk_rejoins_automatically(quorum: Quorum) -> None:
     """The holder keeps its term throughout, and the next holder gets the following term."""
     lost = quorum.nodes[2]
     async with leaderlease.connect(quorum.endpoints[:2]) as client:
@@ -70,7 +70,7 @@ async def test_node_with_lost_disk_rejoins_automatically(quorum: LocalQuorum) ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize("quorum", [("--join",)], ids=["join"], indirect=True)
-async def test_removed_member_exits_with_code_79(quorum: LocalQuorum) -> None:
+async def test_removed_member_exits_with_code_79(quorum: Quorum) -> None:
     """The holder keeps its lease, and repeating the removal by UUID has no further effect."""
     removed = quorum.nodes[0]
     async with leaderlease.connect(quorum.endpoints[1:]) as client, leaderlease.connect(quorum.endpoints) as its:
@@ -87,7 +87,7 @@ async def test_removed_member_exits_with_code_79(quorum: LocalQuorum) -> None:
 
 
 @pytest.mark.slow
-def test_removed_member_rejoins_as_a_learner_if_the_replace_damaged_flag_is_set(quorum: LocalQuorum) -> None:
+def test_removed_member_rejoins_as_a_learner_if_the_replace_damaged_flag_is_set(quorum: Quorum) -> None:
     """The node rejoins with a new UUID and does not vote."""
     with blocking.connect(quorum.endpoints[1:]) as client:
         before = {node.uuid for node in client.quorum.members().nodes}
@@ -96,7 +96,7 @@ def test_removed_member_rejoins_as_a_learner_if_the_replace_damaged_flag_is_set(
         assert [(node.name, node.role) for node in new] == [("node-0", "Learner")]
 
 
-def test_compaction_drops_released_leases_and_keeps_held_ones(quorum: LocalQuorum) -> None:
+def test_compaction_drops_released_leases_and_keeps_held_ones(quorum: Quorum) -> None:
     """A lease that was removed by compaction still gets a higher term when it is acquired again."""
     with blocking.connect(quorum.endpoints) as client, client.acquire(LEASE, "alice", duration=LONG_LEASE) as held:
         until_stored(quorum.nodes, LEASE, held.term)
@@ -114,7 +114,7 @@ def test_compaction_drops_released_leases_and_keeps_held_ones(quorum: LocalQuoru
 
 
 @pytest.mark.slow
-async def test_client_can_remove_the_node_it_is_connected_to(quorum: LocalQuorum) -> None:
+async def test_client_can_remove_the_node_it_is_connected_to(quorum: Quorum) -> None:
     """The client is redirected to another node, which no longer lists the removed node as a member."""
     async with leaderlease.connect(quorum.endpoints) as client:
         name = (await client.status()).name
