@@ -4,6 +4,7 @@ Neither says whether the holder works. One without a session may be cut off, and
 """
 
 import asyncio
+import math
 from collections.abc import Iterable
 from itertools import batched
 from typing import TYPE_CHECKING, Final
@@ -51,9 +52,12 @@ def without_session(holder: str, disconnected_ms: int | None) -> str:
 
 def latest(known: Iterable[LastHeld | None]) -> LastHeld | None:
     """Return the most recent of the holders that several nodes without a majority remember."""
-    return max(
-        filter(None, known), key=lambda one: (one.term, one.age_ms is not None, -(one.age_ms or 0)), default=None
-    )
+    return max(filter(None, known), key=lambda one: (one.term, recency(one)), default=None)
+
+
+def recency(last: LastHeld) -> float:
+    """Return a key that is highest for the lowest age, and lowest for an unknown one."""
+    return -math.inf if last.age_ms is None else -last.age_ms
 
 
 def as_last_known(info: LeaseInfo) -> LeaseInfo:

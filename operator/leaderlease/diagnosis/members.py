@@ -70,10 +70,11 @@ def describe_members(answers: Sequence[NodeFacts], earlier: Mapping[str, NodeSta
     answered = {row.member for row in rows if row.answer.status or row.answer.standing}
     missing = [row for row in _reported_rows(answers) if row.member not in answered]
     hosts = [name_at(answer.endpoint, (one.standing for one in answers)) for answer in answers]
-    announced = {(_place(one.address), one.member) for answer in answers for one in answer.announced if one.address}
+    announced = {one.member: one.address for answer in answers for one in answer.announced if one.address}
+    places = [_place(answer.endpoint) for answer in answers]
     clues: tuple[Callable[[int, MemberRow], bool], ...] = (
         lambda index, one: one.member == rows[index].member,
-        lambda index, one: not rows[index].name and (_place(answers[index].endpoint), one.member) in announced,
+        lambda index, one: not rows[index].name and places[index] == _place(announced.get(one.member, "")),
         lambda index, one: not rows[index].name and one.name == hosts[index],
         lambda index, _: not rows[index].name and sum(not row.name for row in rows) == len(missing) == 1,
     )
@@ -88,7 +89,7 @@ def describe_members(answers: Sequence[NodeFacts], earlier: Mapping[str, NodeSta
     has_majority = any(answer.status and answer.status.is_quorum_available for answer in answers)
     names = {row.name or host for row, host in zip(rows, hosts, strict=True)}
     return [
-        *(replace(row, reason=_reason(row, has_majority=has_majority)) for row in rows),
+        *(replace(row, reason=_reason(row, has_majority=has_majority) + _elsewhere(row, announced)) for row in rows),
         *(replace(row, reason=_reason_without_endpoint(row, has_namesake=row.name in names)) for row in missing),
     ]
 
@@ -124,6 +125,15 @@ def _reason(row: MemberRow, *, has_majority: bool) -> str:
         return f"{answer.reason}; other members reach {seen}, so check its address and the way to it"
     is_cut_off = has_majority and answer.status is not None and not answer.status.is_quorum_available
     return answer.reason or (f"{NO_MAJORITY}; check its network and its log" if is_cut_off else "")
+
+
+def _elsewhere(row: MemberRow, announced: Mapping[str, str]) -> str:
+    """Return the addresses of the members that a silent endpoint is taken for, if they differ. It may be misspelt."""
+    if row.answer.status or row.answer.standing or row.answer.is_too_old:
+        return ""
+    addresses = ((one.name, announced.get(one.member, "")) for one in row.among or (row,))
+    own = _place(row.answer.endpoint)
+    return "".join(f"; {name} announces {address}" for name, address in addresses if _place(address) not in ("", own))
 
 
 def _seen(row: MemberRow) -> str:

@@ -58,6 +58,8 @@ def test_announced_address_tells_the_member_on_a_shared_host() -> None:
     announced = (MemberEndpoint("b", "127.0.0.1:7410"), MemberEndpoint("c", "127.0.0.1:7420"))
     alone = replace(voter("a", THREE, works=False), announced=announced)
     assert [row[0] for row in listed(alone, silent("localhost:7420"), silent("127.0.0.1:7410"))] == ["a", "c", "b"]
+    *_, found, misspelt = describe_members([alone, silent("localhost:7420"), silent("127.0.0.1:7419")])
+    assert (found.reason, misspelt.name, "127.0.0.1:7410" in misspelt.reason) == ("connection refused", "b", True)
 
 
 @pytest.mark.parametrize("tunnels", [1, 2])

@@ -42,6 +42,7 @@ class Answer(msgspec.Struct, frozen=True):
     explanation: Explanation | None = None
     error: str = ""
     is_current: bool = False
+    at_ms: int = 0
 
 
 @dataclass(slots=True)
@@ -81,7 +82,7 @@ class Answers:
         if entry.task is not None:
             await asyncio.wait([entry.task], timeout=WAIT_S)
         is_current = entry.version == self._version_of(name) and age_s(entry.answered_s) < CURRENT_S
-        return msgspec.structs.replace(entry.answer, is_current=is_current)
+        return msgspec.structs.replace(entry.answer, is_current=is_current, at_ms=round(entry.answered_s * 1_000))
 
     async def close(self) -> None:
         """Cancel the explanations that have not ended."""

@@ -35,6 +35,7 @@ from leaderlease.diagnosis.terms import last_renewal
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.paxos.majority import majority
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
+from leaderlease.wire.session.queries import LastHeld
 from leaderlease.wire.spec import Spec
 
 CHECK_S: Final = 0.1
@@ -65,12 +66,14 @@ class TableFeed:
     Attributes:
         failure: Why the last attempt has failed. Empty after a success.
         refusal: Why the nodes refuse to list the leases. Empty if they do not.
+        current_at_ms: When the table was last current, on the wall clock, or 0.
     """
 
     def __init__(self, table: LeaseTable, probes: Sequence[Probe], *, prefix: str, own_prefix: str) -> None:
         self.prefix = prefix
         self.failure = ""
         self.refusal = ""
+        self.current_at_ms = 0
         self._table = table
         self._probes = probes
         self._own_prefix = own_prefix
@@ -182,6 +185,8 @@ class TableFeed:
         tasks = [asyncio.create_task(self._watch(client)), asyncio.create_task(list_repeatedly())]
         try:
             while _is_steady(probe, since_s):
+                if self.is_current:
+                    self.current_at_ms = round(time.time() * 1_000)
                 done, _ = await asyncio.wait(tasks, timeout=CHECK_S)
                 for task in done:
                     task.result()
@@ -330,6 +335,7 @@ async def _count_parts(client: Client, specs: dict[str, Spec], *, is_outage: boo
             by_shard=parts.by_shard,
             keys=tuple(keys),
             stall=parts.stall.reason if parts.stall is not None else "",
+            seen_ms=_seen_ms(parts.last_held, round(time.time() * 1_000)),
         )
 
     for first in range(0, len(names), SETS_AT_ONCE_MAX):
@@ -364,6 +370,12 @@ def _changed(known: Row, change: Transition) -> Row:
     return replace(changed, is_in_lock_delay=False, is_disconnected=False, seen_ms=0)
 
 
+def _seen_ms(last: LastHeld | None, now_ms: int) -> int | None:
+    if last is None:
+        return 0
+    return None if last.age_ms is None else now_ms - last.age_ms
+
+
 def _listed(name: str, info: LeaseInfo | None, known: Row | None, *, now_ms: int) -> Row:
     waiting = known.waiting if known is not None else ()
     if info is None:
@@ -372,9 +384,6 @@ def _listed(name: str, info: LeaseInfo | None, known: Row | None, *, now_ms: int
     since_ms = info.acquired_at_ms if holder else last_renewal(info, now_ms=now_ms) or 0
     if known is not None and (known.term, known.holder) == (info.term, holder):
         since_ms = known.since_ms or since_ms
-    seen_ms: int | None = 0
-    if (last := info.last_held) is not None:
-        seen_ms = None if last.age_ms is None else now_ms - last.age_ms
     return Row(
         name,
         holder=holder,
@@ -383,7 +392,7 @@ def _listed(name: str, info: LeaseInfo | None, known: Row | None, *, now_ms: int
         is_in_lock_delay=info.is_in_lock_delay,
         waiting=waiting,
         is_disconnected=info.is_connected is False,
-        seen_ms=seen_ms,
+        seen_ms=_seen_ms(info.last_held, now_ms),
     )
 
 

@@ -108,7 +108,6 @@ class Monitor:
         self._refusal_of_learners = ""
         self._is_wanted = asyncio.Event()
         self._woke_s: float | None = None
-        self._current_at_ms = 0
 
     def state(self, cursor: str) -> State:
         """Return the present state, with the changes of leases after ``cursor``."""
@@ -117,14 +116,12 @@ class Monitor:
             self._woke_s = time.monotonic()
         health = self._judge([probe.answer for probe in self._probes])
         phase, message = self._phase(health, awake_s=time.monotonic() - self._woke_s)
-        if phase == "live":
-            self._current_at_ms = round(time.time() * 1_000)
         refusal = self._refusal_of_learners
         rows = sorted(self._members(), key=lambda row: (not row.name, len(row.name), row.name))
         return State(
             phase=phase,
             message=self._advise(message),
-            current_at_ms=self._current_at_ms,
+            current_at_ms=self._feed.current_at_ms,
             health=replace(health, warnings=[self._advise(warning) for warning in health.warnings]),
             nodes=[describe_node(replace(row, reason=self._advise(row.reason))) for row in rows],
             learners=self._learners,

@@ -38,6 +38,7 @@ class SetRow(msgspec.Struct, frozen=True, gc=False):
         keys: The first of the held keys.
         stall: The reason of ``why`` if nobody works on some shards that have an owner.
         job_keys: The keys of its scheduled jobs.
+        seen_ms: As in ``Row``, for the part that was held last.
     """
 
     shards: int
@@ -48,6 +49,7 @@ class SetRow(msgspec.Struct, frozen=True, gc=False):
     keys: tuple[KeyRow, ...] = ()
     stall: str = ""
     job_keys: tuple[str, ...] = ()
+    seen_ms: int | None = 0
 
 
 class JobCounts(msgspec.Struct, frozen=True, gc=False):

@@ -94,8 +94,8 @@ def site(tmp_path: Path) -> Iterator[Site]:
 def test_page_that_is_opened_again_in_an_outage_names_the_later_leader(page: Page, site: Site) -> None:
     alice = site.lead("alice")
     with site.ui(program=SOON_IDLE) as ui:
-        page.goto(ui.url)
-        expect(row_of(page, NAME)).to_contain_text("Heldalice")
+        page.goto(f"{ui.url}#/leases/{NAME}")
+        expect(page.locator(".message")).to_contain_text("alice leads")
         page.goto("about:blank")
         alice.stop()
         first = site.quorum.nodes[0]
@@ -107,6 +107,13 @@ def test_page_that_is_opened_again_in_an_outage_names_the_later_leader(page: Pag
         expect(page.locator("#pulse")).to_have_text("No majority")
         expect(row_of(page, NAME).locator(".holder")).to_have_text("bob")
         expect(row_of(page, NAME).locator(".age")).to_have_text(AGE)
+
+        site.quorum.nodes[2].pause()  # The pane then gets no new answer for a while.
+        row_of(page, NAME).click()
+        with page.expect_response("**/api/why?*"):
+            pass
+        assert "alice" not in page.locator("#lease").inner_text()
+        expect(page.locator("#lease")).to_contain_text(re.compile(r"last known holder is bob, term 2, as of \d"))
 
 
 @pytest.mark.slow

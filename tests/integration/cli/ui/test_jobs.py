@@ -186,7 +186,7 @@ def test_job_is_found_by_its_short_name_and_a_key_gets_a_hint(page: Page, ui: Ui
 
     page.goto(ui.url)
     links = page.locator("#list-foot").get_by_role("link")
-    for typed, found in (("BACK", ["shop/jobs/backup", "shop/sound/backup"]), ("new", ["shop/sound/new"])):
+    for typed, found in (("BACK", ["shop/jobs/backup", "shop/sound/backup"]), ("sound/new", ["shop/sound/new"])):
         page.get_by_role("searchbox").fill(typed)
         expect(links).to_have_text(found)
     page.get_by_role("searchbox").fill("customer-7")

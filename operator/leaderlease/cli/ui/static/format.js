@@ -28,6 +28,12 @@ export function since(atMs) {
   return wholeSpan(Math.max(0, Date.now() - atMs));
 }
 
+/** Returns the age of a holder that is not current, by a node's word or else by `liveAt`. Null if it is unknown. */
+export function asOf({ seen_ms }, liveAt) {
+  const atMs = seen_ms === 0 ? liveAt : seen_ms;
+  return atMs ? `${since(atMs)} ago` : null;
+}
+
 function wholeSpan(ms) {
   const seconds = Math.floor(ms / 1_000);
   const first = UNITS.findIndex(([, size]) => seconds >= size || size === 1);

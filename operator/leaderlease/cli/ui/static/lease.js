@@ -2,7 +2,7 @@
 
 import { copyable } from "./command.js";
 import { badge, h, patch, sentence, table } from "./dom.js";
-import { NOTHING, addressOf, count, since } from "./format.js";
+import { NOTHING, addressOf, asOf, clock, count, since } from "./format.js";
 import { jobTable, jobsOf, troubles } from "./jobs.js";
 import { Poll } from "./poll.js";
 import { terms } from "./timeline.js";
@@ -59,18 +59,21 @@ export class LeasePane {
 
   draw() {
     if (!this.#name) return;
-    const { explanation, error, is_current, jobs } = this.#answer ?? {};
+    const { error, is_current, at_ms, jobs } = this.#answer ?? {};
+    const lease = this.#store.leases.get(this.#name);
+    let explanation = this.#answer?.explanation;
+    // The server may still have an answer from before the page was closed.
+    if (!is_current && (explanation?.last_held ?? explanation)?.term < lease?.term) explanation = null;
     const { phase } = this.#store;
     const isContradicted = SOUND.includes(explanation?.reason) && ["unavailable", "unreachable"].includes(phase);
     const isCurrent = Boolean(is_current) && this.#poll.contact === "fresh" && phase !== "offline" && !isContradicted;
-    const lease = this.#store.leases.get(this.#name);
     const [namespace, set, key] = this.#name.split("/");
     const isKey = key !== undefined && this.#store.leases.get(`${namespace}/${set}`)?.parts?.shards === 0;
     // Between two runs of a job, or two uses of a key, nobody is meant to lead.
     const idleTitle = explanation?.job || explanation?.added_jobs[this.#name] ? "Not running" : isKey ? "Free" : "";
     // Each part keeps its place, so that a part that appears does not take the focus from a later one.
     const parts = explanation
-      ? [verdict(explanation, jobs, isCurrent), jobTable(jobs, this.#jobFilter, isCurrent),
+      ? [verdict(explanation, jobs, isCurrent, at_ms), jobTable(jobs, this.#jobFilter, isCurrent),
         keys(lease, phase === "live"), shards(lease, phase === "live"),
         candidates(explanation, isCurrent), terms(explanation, isCurrent, idleTitle),
         explanation.notes.map((note) => h("p.note", {}, sentence(note)))]
@@ -79,17 +82,24 @@ export class LeasePane {
       h("div.lease-head", {},
         h("h2", { id: "lease-name" }, this.#name),
         h("a.button", { href: "#/leases", "aria-keyshortcuts": "Escape" }, "Close")),
-      parts.map((part) => h("div.lease-part", {}, part)));
+      [lastKnown(lease, explanation, this.#store), ...parts].map((part) => h("div.lease-part", {}, part)));
   }
 }
 
-function verdict({ reason, message, advice, command, is_connected }, jobs, isCurrent) {
+/** Names the holder that the list has, while no node can. */
+function lastKnown(lease, explanation, { phase, liveAt }) {
+  if (!["unavailable", "unreachable"].includes(phase) || !lease?.holder || explanation?.last_held) return null;
+  return h("p", {}, "The last known holder is ", h("bdi", {}, lease.holder),
+    `, term ${lease.term}, as of ${asOf(lease, liveAt) ?? "an unknown time"}.`);
+}
+
+function verdict({ reason, message, advice, command, is_connected }, jobs, isCurrent, atMs) {
   const trouble = is_connected === false ? "Held, no session" : reason === "JobsFailing" && troubles(jobs);
   const tone = !isCurrent ? "quiet" : SOUND.includes(reason) && !trouble ? "good" : "warn";
   const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
   return h(`div.verdict.${tone}`, {},
     h("p.reason", { role: "status" }, badge(tone, isCurrent ? trouble || reason : "Out of date")),
-    h("p.message", {}, !isCurrent && "The last answer was: ", message),
+    h("p.message", {}, !isCurrent && `The last answer, at ${clock(atMs)}, was: `, message),
     h("p.advice", {}, sentence(shownAdvice)),
     command && copyable(command));
 }

@@ -2,7 +2,7 @@
 
 import { copyable } from "./command.js";
 import { badge, h, patch, shortened } from "./dom.js";
-import { NOTHING, addressOf, count, plural, since, span } from "./format.js";
+import { NOTHING, addressOf, asOf, count, plural, since, span } from "./format.js";
 import { describeTroubles } from "./jobs.js";
 import { LeasePane } from "./lease.js";
 import { List } from "./list.js";
@@ -110,13 +110,13 @@ export class LeasesView {
     return !this.#shown.length && LEASE_NAME.test(typed) && !this.#store.leases.has(typed) ? typed : "";
   }
 
-  /** The full names of the jobs and held keys whose key contains the text of the filter, an equal one first. */
+  /** The full names of the jobs and held keys that the filter matches better than their set, the shortest first. */
   get #matchingParts() {
     const typed = this.#text.value.trim().toLowerCase();
     if (!typed) return [];
-    const found = this.#shown.flatMap(({ name, keys }) =>
-      keys.filter((key) => key.toLowerCase().includes(typed)).map((key) => ({ name: `${name}/${key}`, key })));
-    return found.sort((a, b) => a.key.length - b.key.length).map(({ name }) => name);
+    const sets = this.#shown.filter(({ name }) => !name.includes(typed));
+    const found = sets.flatMap(({ partNames }) => partNames.filter((name) => name.toLowerCase().includes(typed)));
+    return found.sort((a, b) => a.length - b.length);
   }
 
   /** Says where the text of the filter may be the key of a set, because a row stands for its whole set. */
@@ -170,7 +170,7 @@ export class LeasesView {
   #openTyped(event) {
     const typed = this.#text.value.trim();
     const isFull = this.#unlistedName || this.#store.leases.has(typed);
-    const name = isFull ? typed : this.#matchingParts.find((part) => part.endsWith(`/${typed}`));
+    const name = isFull ? typed : this.#matchingParts.find((part) => `/${part}`.endsWith(`/${typed}`));
     if (name) {
       this.#grid.focus();
       location.hash = addressOf(name);
@@ -197,19 +197,13 @@ function cells(lease, isLive, liveAt) {
     state: isLive ? stateOf(lease) : badge("quiet", "Unknown"),
     holder: lease.holder ? shortened(lease.holder) : h("span.muted", {}, NOTHING),
     term: lease.term || NOTHING,
-    age: !isLive ? asOf(lease, liveAt) : lease.since_ms ? since(lease.since_ms) : NOTHING,
+    age: isLive && lease.since_ms ? since(lease.since_ms) : NOTHING,
     waiting: isLive && lease.waiting.length ? h("span", { title: lease.waiting.join("\n") }, lease.waiting.length) : NOTHING,
     duration,
     ...(lease.parts && { holder: owners(lease.parts), term: NOTHING, age: NOTHING }),
+    ...(!isLive && (lease.holder || lease.parts?.held) && { age: asOf(lease.parts ?? lease, liveAt) ?? "unknown" }),
   };
   return Object.entries(contents).map(([kind, content]) => h(`div.${kind}`, { role: "gridcell" }, content));
-}
-
-/** Returns the age of a holder that is not current: by a node's word, or else since this page was last current. */
-function asOf({ holder, seen_ms }, liveAt) {
-  if (!holder) return NOTHING;
-  const atMs = seen_ms === 0 ? liveAt : seen_ms;
-  return atMs ? `${since(atMs)} ago` : "unknown";
 }
 
 /** Returns the name of one of several owners, which share a cell. */

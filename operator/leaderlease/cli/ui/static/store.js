@@ -62,8 +62,9 @@ export class Store {
     // A leader from before the name became a set continues, and must stay in sight.
     if (lease.holder) lease.parts = null;
     const owners = lease.parts?.owners.map(([name]) => name) ?? [];
-    lease.keys = [...new Set([...lease.parts?.job_keys ?? [], ...lease.parts?.keys.map(({ key }) => key) ?? []])];
-    lease.text = [lease.name, lease.holder, ...owners, ...lease.waiting, ...lease.keys].join("\n").toLowerCase();
+    const keys = lease.parts ? [...lease.parts.job_keys, ...lease.parts.keys.map(({ key }) => key)] : [];
+    lease.partNames = [...new Set(keys)].map((key) => `${lease.name}/${key}`);
+    lease.text = [lease.name, lease.holder, ...owners, ...lease.waiting, ...lease.partNames].join("\n").toLowerCase();
     const known = this.leases.get(lease.name);
     if (known) {
       Object.assign(known, lease);
