@@ -81,7 +81,7 @@ def test_page_warns_only_about_shards_without_an_owner(page: Page, ui: Ui, clien
     last.release()
 
     page.get_by_role("searchbox").fill("shop/jobs/3")
-    page.get_by_role("link", name="Ask who holds shop/jobs/3").click()
+    page.get_by_role("link", name="shop/jobs/3").click()
     expect(page.locator(".verdict.good")).to_contain_text("worker-3")
 
     name = f"shop/jobs/../{MARKUP} \u202e+%41#?"
@@ -111,9 +111,9 @@ def test_row_and_pane_agree_about_a_silent_owner(page: Page, ui: Ui, quorum: Quo
     from support.browser import row_of
 
     with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as owner:
-        owner.declare("mill/queues", shards=1, duration="30s")
+        owner.declare("mill/queues", shards=1, duration="1m")
         for part in ("seat-0", "0"):
-            owner.abandon(owner.acquire(f"mill/queues/{part}", "carol"))
+            owner.acquire(f"mill/queues/{part}", "carol")  # Closing the client releases nothing.
     page.goto(ui.url)
     expect(row_of(page, "mill/queues").locator(".warn")).to_have_text("Owner silent")
     assert "carol has stopped renewing shard 0" in succeed("leaderlease get mill/queues", quorum.nodes).err

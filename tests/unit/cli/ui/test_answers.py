@@ -79,4 +79,5 @@ async def test_questions_at_the_nodes_and_in_the_queue_are_bounded(explainer: Ex
 
 
 async def test_refusal_is_the_answer(explainer: Explainer) -> None:
-    assert await explainer.answered("bank/vault") == Answer(error="not yours", is_current=True)
+    answer = await explainer.answered("bank/vault")
+    assert answer == Answer(error="not yours", is_current=True, at_ms=answer.at_ms)
