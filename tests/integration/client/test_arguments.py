@@ -32,6 +32,7 @@ VALID: dict[str, Any] = {
     "jwks": b"{}",
     "keys": False,
     "lease": NAME,
+    "limit": 2,
     "lock_delay": 0,
     "mode": "Active",
     "name": NAME,
@@ -103,7 +104,7 @@ async def outcome(client: leaderlease.Client, call: str, arguments: dict[str, An
 async def use(client: leaderlease.Client, call: str, arguments: dict[str, Any]) -> None:
     """Run one call to completion. For a watch, read at most one transition."""
     made = getattr(client, call)(**arguments)
-    if call == "lead":
+    if call in ("lead", "slot"):
         async with made:
             return
     if call == "shards":
@@ -166,9 +167,11 @@ def test_call_with_arbitrary_arguments_does_not_affect_another_held_lease(call: 
             assert not connection.is_closed
             assert lease.remaining() > 0
 
-        check()
-        run(client.close())
-        run(quorum.close())
+        try:
+            check()
+        finally:  # Otherwise a later test fails when these sockets are collected.
+            run(client.close())
+            run(quorum.close())
 
 
 @pytest.mark.parametrize(
