@@ -88,8 +88,12 @@ def describe_members(answers: Sequence[NodeFacts], earlier: Mapping[str, NodeSta
         missing = [MemberRow(UNASKED, among=among)] * (len(among) - unnamed)
     has_majority = any(answer.status and answer.status.is_quorum_available for answer in answers)
     names = {row.name or host for row, host in zip(rows, hosts, strict=True)}
+    reasons = (
+        _reason(row, has_majority=has_majority) + ("" if row.name == host else _elsewhere(row, announced))
+        for row, host in zip(rows, hosts, strict=True)
+    )
     return [
-        *(replace(row, reason=_reason(row, has_majority=has_majority) + _elsewhere(row, announced)) for row in rows),
+        *(replace(row, reason=reason) for row, reason in zip(rows, reasons, strict=True)),
         *(replace(row, reason=_reason_without_endpoint(row, has_namesake=row.name in names)) for row in missing),
     ]
 

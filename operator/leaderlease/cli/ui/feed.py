@@ -7,7 +7,7 @@
   whenever the node is behind the table, a majority is asked about that lease.
 - A request that the nodes have refused is not repeated, because they count refusals.
 - The parts of a set are counted with each list. They are not watched, because keys can change at any rate.
-- So are the jobs, with one request for all sets. Only the counts go into the table.
+- So are the jobs, with one request for all sets. Only their counts and names go into the table.
 - Each node knows only its own candidates. So after each list, the other nodes are asked for theirs.
 - Without a majority, the table gets the last holders that the remaining nodes know, unless it has later ones.
 - A frozen node sends no changes. So the table is not current while its node is late, or too many others are.
@@ -24,6 +24,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.base.parsing.names import split_part
+from leaderlease.cli.ui import rows
 from leaderlease.cli.ui.probe import Probe
 from leaderlease.cli.ui.table import LEASES_MAX, JobCounts, KeyRow, LeaseTable, Row, SetRow
 from leaderlease.client.queries import list_awaited
@@ -31,11 +32,9 @@ from leaderlease.client.sdk import Client
 from leaderlease.diagnosis.holders import as_last_known, with_sessions
 from leaderlease.diagnosis.jobs import FAILED, UNFINISHED, read_jobs
 from leaderlease.diagnosis.sets import read_parts
-from leaderlease.diagnosis.terms import last_renewal
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.paxos.majority import majority
-from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
-from leaderlease.wire.session.queries import LastHeld
+from leaderlease.wire.session import LeaseInfo, NodeStatus
 from leaderlease.wire.spec import Spec
 
 CHECK_S: Final = 0.1
@@ -209,8 +208,8 @@ class TableFeed:
                 self._needs_list.set()
             known = self._table.rows.get(change.name) or Row(change.name)
             # The list has the initial state, with more detail.
-            if change.kind != "state" and _progress(change) >= (known.term, not known.holder):
-                self._table.put(_changed(known, change))
+            if change.kind != "state" and rows.progress(change) >= (known.term, not known.holder):
+                self._table.put(rows.changed(known, change))
 
     async def _list(
         self, client: Client, cluster: str, witnesses: Sequence[Client] = (), *, is_outage: bool = False
@@ -228,7 +227,7 @@ class TableFeed:
         lists = await asyncio.gather(*(_within(listing, WITNESS_TIMEOUT_S) for listing in others))
         for other in chain.from_iterable(lists):
             own = infos.get(other.name)
-            if own is None or _progress(own) < _progress(other):
+            if own is None or rows.progress(own) < rows.progress(other):
                 infos[other.name] = other
                 self._needs_list.set()
         specs, (jobs, sets_of_jobs) = await asyncio.gather(self._read_declarations(client), self._count_jobs(client))
@@ -244,15 +243,15 @@ class TableFeed:
             infos |= {info.name: info for info in await with_sessions(client, list(filter(None, infos.values())))}
         elif not self._has_slept:
             # A term that the outage has ended is no news, and a node may no longer name its holder.
-            kept |= {name for name, row in table.rows.items() if not _is_news(infos.get(name), row)}
+            kept |= {name for name, row in table.rows.items() if not rows.is_news(infos.get(name), row)}
             sets |= {name: row.parts for name, row in table.rows.items() if row.parts is not None}
         for name in sorted(table.rows.keys() | infos.keys() | specs.keys() | jobs.keys() | sets.keys()):
             known, info, spec = table.rows.get(name), infos.get(name), specs.get(name)
             if known is not None and (name in kept or table.version_of(name) > version):
-                table.put(_with_settings(known, info, spec, sets.get(name), jobs.get(name)))
+                table.put(rows.with_settings(known, info, spec, sets.get(name), jobs.get(name)))
             elif info is not None or spec is not None or name in jobs or name in sets:
-                row = _listed(name, info, known, now_ms=now_ms)
-                table.put(_with_settings(row, info, spec, sets.get(name), jobs.get(name)))
+                row = rows.listed(name, info, known, now_ms=now_ms)
+                table.put(rows.with_settings(row, info, spec, sets.get(name), jobs.get(name)))
             elif known is not None:
                 table.remove(name)
         self._cluster = cluster
@@ -275,7 +274,7 @@ class TableFeed:
         if info.last_held is not None:
             # The outage may have ended that term. A node that has restarted since knows less about it than the table.
             return (info.term, info.last_held.age_ms is not None) <= (known.term, False)
-        return _progress(info) < (known.term, not known.holder)
+        return rows.progress(info) < (known.term, not known.holder)
 
     async def _recent(self, client: Client, *, is_outage: bool) -> list[LeaseInfo]:
         """List the leases without the vacant ones that are only on disk. They could crowd out those that are held."""
@@ -318,16 +317,17 @@ async def _within(listing: Awaitable[list[LeaseInfo]], timeout_s: float) -> list
 
 async def _count_parts(client: Client, specs: dict[str, Spec], *, is_outage: bool) -> dict[str, SetRow]:
     """Return a summary of each set. Shards come first, because their count can show a fault."""
-    rows = {name: SetRow(spec.shards) for name, spec in specs.items() if spec.is_set}
-    names = sorted(rows, key=lambda name: specs[name].keys)[:SETS_MAX]
+    found = {name: SetRow(spec.shards) for name, spec in specs.items() if spec.is_set}
+    names = sorted(found, key=lambda name: specs[name].keys)[:SETS_MAX]
 
     async def count(name: str) -> None:
         finds_stall = specs[name].shards > 0 and not is_outage
         parts = await read_parts(client, name, specs[name], finds_stall=finds_stall, is_outage=is_outage)
         keys = (
-            KeyRow(split_part(info.name)[1], _leader(info), info.term, info.acquired_at_ms) for info in parts.first_keys
+            KeyRow(split_part(info.name)[1], rows.leader_of(info), info.term, info.acquired_at_ms)
+            for info in parts.first_keys
         )
-        rows[name] = SetRow(
+        found[name] = SetRow(
             shards=specs[name].shards,
             held=parts.held,
             owners=tuple(parts.ranked()),
@@ -335,76 +335,13 @@ async def _count_parts(client: Client, specs: dict[str, Spec], *, is_outage: boo
             by_shard=parts.by_shard,
             keys=tuple(keys),
             stall=parts.stall.reason if parts.stall is not None else "",
-            seen_ms=_seen_ms(parts.last_held, round(time.time() * 1_000)),
+            seen_ms=rows.seen_ms(parts.last_held, round(time.time() * 1_000)),
         )
 
     for first in range(0, len(names), SETS_AT_ONCE_MAX):
         await asyncio.gather(*map(count, names[first : first + SETS_AT_ONCE_MAX]))
-    return rows
+    return found
 
 
 def _is_steady(probe: Probe, since_s: float) -> bool:
     return probe.has_majority and probe.steady_since_s == since_s
-
-
-def _leader(info: LeaseInfo | Transition) -> str:
-    """Return the holder's name, unless its time has run out. The nodes keep it until the lock delay has passed."""
-    has_expired = isinstance(info, LeaseInfo) and info.is_in_lock_delay
-    return "" if info.holder is None or has_expired else info.holder.name
-
-
-def _progress(info: LeaseInfo | Transition) -> tuple[int, bool]:
-    """Return a key that grows when a term begins and when it ends."""
-    return info.term, not _leader(info)
-
-
-def _is_news(info: LeaseInfo | None, known: Row) -> bool:
-    return info is not None and (info.last_held is not None or info.term > known.term)
-
-
-def _changed(known: Row, change: Transition) -> Row:
-    holder = _leader(change)
-    since_ms = last_renewal(change) or (change.at_ms if change.is_on_time else 0)
-    waiting = tuple(name for name in known.waiting if name != holder)
-    changed = replace(known, holder=holder, term=change.term, since_ms=since_ms, waiting=waiting)
-    return replace(changed, is_in_lock_delay=False, is_disconnected=False, seen_ms=0)
-
-
-def _seen_ms(last: LastHeld | None, now_ms: int) -> int | None:
-    if last is None:
-        return 0
-    return None if last.age_ms is None else now_ms - last.age_ms
-
-
-def _listed(name: str, info: LeaseInfo | None, known: Row | None, *, now_ms: int) -> Row:
-    waiting = known.waiting if known is not None else ()
-    if info is None:
-        return Row(name, waiting=waiting)
-    holder = _leader(info)
-    since_ms = info.acquired_at_ms if holder else last_renewal(info, now_ms=now_ms) or 0
-    if known is not None and (known.term, known.holder) == (info.term, holder):
-        since_ms = known.since_ms or since_ms
-    return Row(
-        name,
-        holder=holder,
-        term=info.term,
-        since_ms=since_ms,
-        is_in_lock_delay=info.is_in_lock_delay,
-        waiting=waiting,
-        is_disconnected=info.is_connected is False,
-        seen_ms=_seen_ms(info.last_held, now_ms),
-    )
-
-
-def _with_settings(
-    row: Row, info: LeaseInfo | None, spec: Spec | None, parts: SetRow | None, jobs: JobCounts | None
-) -> Row:
-    """Add the mode, the parts of a set, the jobs, and the duration of the current grant or else of the declaration."""
-    source = (info or spec) if row.holder else (spec or info)
-    return replace(
-        row,
-        duration_ms=source.duration_ms if source is not None else row.duration_ms,
-        mode=spec.mode if spec is not None and spec.mode != "Active" else "",
-        parts=parts,
-        jobs=jobs,
-    )
