@@ -5,12 +5,14 @@ from typing import Any
 from leaderlease.node.engine.requests.auth import ADMIN, Principal
 from leaderlease.node.engine.requests.job_limits import PERIOD
 from leaderlease.wire import session as wire
-from leaderlease.wire.session.job_records import NO_STEP
+from leaderlease.wire.session.job_records import FAILED, NO_STEP, JobRecord
 from support.nodes import NAME, Client, Cluster
 
 START_S = 960
 """The start of a period, shortly before the time at which the nodes' clocks begin."""
 ANSWER_MS = 200
+FAILURE = JobRecord(START_S, FAILED, failed_s=1_000)
+"""The record of a job that fails in that period, in the first second of the nodes."""
 
 
 def send(

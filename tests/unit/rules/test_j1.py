@@ -14,7 +14,7 @@ from leaderlease.paxos.messages import Accept, Accepted, Peeked, Prepare, SyncPa
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from support.eras import recover
-from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
+from support.jobs import ANSWER_MS, FAILURE, START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Cluster, declare, holding, of_kind
 from support.rival_writes import read_twice_after_rival_writes
 from support.served import ServedCluster, endpoint, simulate
@@ -138,8 +138,8 @@ def test_j1_start_does_not_replace_a_result_that_was_chosen_after_its_read(is_fi
     cluster.run()
     cluster.let_through()
     cluster.run(ANSWER_MS)
-    assert late.inbox == [wire.Recorded(1, JobRecord(START_S, FAILED))]
-    assert observe(cluster, at=3) == JobRecord(START_S, FAILED)
+    assert late.inbox == [wire.Recorded(1, FAILURE)]
+    assert observe(cluster, at=3) == FAILURE
 
 
 def test_j1_requests_at_all_nodes_at_once_leave_the_highest_record() -> None:
@@ -175,11 +175,11 @@ def test_j1_read_completes_a_half_written_record_before_it_reports_it() -> None:
     cluster.loses = of_kind(SyncPage)
     reader = send(cluster, NO_STEP, at=2)
     cluster.run(CHOSEN_MAX_MS)
-    assert reader.inbox == [wire.Recorded(1, JobRecord(START_S, FAILED))]
+    assert reader.inbox == [wire.Recorded(1, FAILURE)]
     cluster.crash(1)
     cluster.restart(3)
     cluster.run(CHOSEN_MAX_MS)
-    assert observe(cluster, at=3) == JobRecord(START_S, FAILED)
+    assert observe(cluster, at=3) == FAILURE
 
 
 def test_j1_record_that_only_copies_have_spread_does_not_fall_after_it_was_read() -> None:

@@ -15,7 +15,7 @@ from leaderlease.paxos.messages import Accept, Peeked, SyncPage
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.job_records import FAILED, NO_STEP, SUCCEEDED, JobRecord
 from support.core import ALICE
-from support.jobs import ANSWER_MS, START_S, ask, observe, send, stored_jobs
+from support.jobs import ANSWER_MS, FAILURE, START_S, ask, observe, send, stored_jobs
 from support.nodes import NAME, Cluster, between, declare, nowhere, of_kind
 from support.refusals import refused
 
@@ -121,11 +121,11 @@ def test_j4_step_without_a_period_does_not_pass_as_the_read_of_an_observer() -> 
 def test_j4_permanent_lock_is_refused_except_for_the_result_of_a_job_that_runs_already() -> None:
     cluster = with_declaration(wire.Spec(None))
     check_refused(cluster, "invalid", "permanent")
-    assert ask(cluster, FAILED) == JobRecord(START_S, FAILED)
+    assert ask(cluster, FAILED) == FAILURE
 
 
 def test_j4_paused_declaration_still_takes_the_result_of_its_holder() -> None:
-    assert ask(with_declaration(replace(SINGLE, mode="Paused")), FAILED) == JobRecord(START_S, FAILED)
+    assert ask(with_declaration(replace(SINGLE, mode="Paused")), FAILED) == FAILURE
 
 
 def test_j4_withdrawn_job_is_refused_and_its_record_can_still_be_observed() -> None:

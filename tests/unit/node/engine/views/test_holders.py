@@ -2,8 +2,8 @@
 
 import pytest
 
+from leaderlease.node.engine.core.disconnections import LOCKS_MAX, Disconnections
 from leaderlease.node.engine.views.chosen import UNNOTICED_MS
-from leaderlease.node.engine.views.disconnections import LOCKS_MAX, Disconnections
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Accept, Prepare, Promise
 from leaderlease.wire import session as wire
