@@ -82,10 +82,11 @@ def describe_members(answers: Sequence[NodeFacts], earlier: Mapping[str, NodeSta
         if same := next((one for one in missing if is_same(index, one)), None):
             rows[index] = replace(same, answer=answers[index])
             missing.remove(same)
-    if missing and (unnamed := sum(not row.name for row in rows)):
-        among = tuple(missing)
-        rows = [row if row.name else replace(row, among=among) for row in rows]
-        missing = [MemberRow(UNASKED, among=among)] * (len(among) - unnamed)
+    unnamed = sum(not row.name for row in rows)
+    # Unless the endpoints are as many as the members, a silent one says nothing about a member that others reach.
+    among = tuple(one for one in missing if unnamed and (unnamed == len(missing) or not one.seen_by))
+    rows = [row if row.name else replace(row, among=among) for row in rows]
+    missing = [one for one in missing if one not in among] + [MemberRow(UNASKED, among=among)] * (len(among) - unnamed)
     has_majority = any(answer.status and answer.status.is_quorum_available for answer in answers)
     names = {row.name or host for row, host in zip(rows, hosts, strict=True)}
     reasons = (
@@ -146,8 +147,5 @@ def _seen(row: MemberRow) -> str:
 
 
 def _reason_without_endpoint(row: MemberRow, *, has_namesake: bool) -> str:
-    if row.among:
-        missed = " or ".join(one.name for one in row.among if not one.seen_by)
-        return missed and f"no node that has answered reaches {missed}"
     who = "the member that had this name with another disk" if has_namesake else "it"
     return "" if row.seen_by else f"no node that has answered reaches {who}"

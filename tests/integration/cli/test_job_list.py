@@ -45,7 +45,7 @@ def record(endpoints: str, steps: dict[str, int], *, start_s: int = 60) -> None:
 
 def results(text: str) -> dict[str, str]:
     """Return the first two columns of the table of jobs."""
-    return dict(re.findall(r"^(\S+) +(\w+) +1970-01-01 00:01:00 UTC", text, re.MULTILINE))
+    return dict(re.findall(r"^(\S+) +(\w+)(?: \w+ ago)? +1970-01-01 00:01:00 UTC", text, re.MULTILINE))
 
 
 @pytest.fixture(autouse=True)

@@ -62,8 +62,17 @@ def test_announced_address_tells_the_member_on_a_shared_host() -> None:
     assert (found.reason, misspelt.name, "127.0.0.1:7410" in misspelt.reason) == ("connection refused", "b", True)
 
 
-@pytest.mark.parametrize("tunnels", [1, 2])
-@pytest.mark.parametrize(("works", "state"), [(False, "unreachable"), (True, "seen by peers")])
+def test_misspelt_endpoint_hides_no_member_of_a_healthy_quorum() -> None:
+    assert listed(voter("a", THREE), silent("localhost:1"))[1:] == [
+        ("", "localhost:1", "unreachable"),
+        ("b", "", "seen by peers"),
+        ("c", "", "seen by peers"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("tunnels", "works", "state"), [(1, False, "unreachable"), (2, False, "unreachable"), (2, True, "seen by peers")]
+)
 def test_members_that_cannot_be_told_apart_have_one_row_each(tunnels: int, works: bool, state: str) -> None:
     rows = describe_members([voter("a", THREE, works=works), *(silent(f"localhost:{n}") for n in range(tunnels))])
     assert [(row.name, row.label, row.state) for row in rows[1:]] == [("", "b or c", state)] * 2
