@@ -120,7 +120,8 @@ def run_tests(folder: Path, tests: list[str], options: tuple[str, ...]) -> NoRet
         import leaderlease
 
         if list(leaderlease.__path__) == [str(folder / "operator" / "leaderlease")]:
-            code = int(pytest.main([*options, *tests]))
+            # By default, runs that end together would remove the same old folders, and a warning there is an error.
+            code = int(pytest.main([*options, f"--basetemp={folder}-tmp", *tests]))
     except BaseException:  # Such as a warning at the last garbage collection of pytest.
         traceback.print_exc()
     finally:
@@ -148,7 +149,7 @@ def verdict_of(code: int, output: str, *, is_overdue: bool) -> str:
         return f"BROKEN: {error}"
     if code == 1 or (code < 0 and is_overdue):
         return "killed"
-    return f"BROKEN: its tests ended with {code}"
+    return f"BROKEN: its tests ended with {code}: {output.strip().rpartition('\n')[2]}"
 
 
 def ended(running: dict[int, Trial]) -> tuple[Trial, Result]:
