@@ -112,7 +112,7 @@ def test_permanent_lock_of_a_killed_wrapper_stays_held_until_the_documented_revo
     run = printed(page, "./migrate")
     output(printed(page, "declare"))
     output(f"sh -c 'export WRAPPER=$$; exec {run}' || test $? = 137", tmp_path)
-    assert output(printed(page, "leaderlease get"))[-1].split()[1] == "held"
+    until("the session has ended", lambda: "held,NoSession" in " ".join(output(printed(page, "leaderlease get"))))
     output(printed(page, "--revoke"))
     assert "until never" in output(run, tmp_path)
 

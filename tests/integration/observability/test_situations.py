@@ -50,6 +50,7 @@ class Row:
         pages, warns: The critical alerts and the others that reach a person, once for each time.
         leaderless, firing: The first and the last tile of the dashboard's first row. Of the last, the worst colour.
         nodes: The state of each node on the dashboard.
+        names_last_holders: Whether the page and ``why`` name the leaders from before, as the last known holders.
     """
 
     happens: Callable[[Shop], None]
@@ -67,6 +68,7 @@ class Row:
     leaderless: Shown = NONE
     firing: str = "green"
     nodes: Sequence[str] = ("Working", "Working", "Working")
+    names_last_holders: bool = False
 
 
 HEALTHY = {
@@ -117,6 +119,7 @@ TROUBLED = {
         leaderless=NO_MAJORITY,
         firing="red",
         nodes=("No majority", "Down", "Down"),
+        names_last_holders=True,
     ),
     "the hour after a lost majority": Row(happenings.two_nodes_crash_and_return, minutes=60, pages=("QuorumLost",)),
     "the wait for a new era": Row(
@@ -199,10 +202,11 @@ def test_healthy_situations_alert_nobody_and_the_others_page_at_most_once() -> N
 @pytest.mark.parametrize("row", TABLE.values(), ids=TABLE)
 def test_instruments_agree_with_what_happened(row: Row, tmp_path: Path) -> None:
     with opened(tmp_path, row.certificate_days) as shop:
+        last = {lease: shop.leader(lease) for lease in LEASES} if row.names_last_holders else {}
         row.happens(shop)
         shop.wait(PERIOD_S + 2 * EVALUATION_S)
         with instruments.page(shop) as page:
-            claims = [*_about_the_quorum(row, shop, page), *_about_leases(row, shop, page), *_about_times(shop)]
+            claims = [*_about_the_quorum(row, shop, page), *_about_leases(row, shop, page, last), *_about_times(shop)]
         leaders = {lease: shop.leader(lease) for lease in LEASES}
     claims += _in_prometheus(row, shop, leaders, tmp_path)
     untrue = [f"{instrument}: {said!r}, and not {true!r}" for instrument, said, true in claims if said != true]
@@ -338,7 +342,7 @@ def _about_the_quorum(row: Row, shop: Shop, page: instruments.Page) -> Iterator[
         yield f"names in {instrument}, of {text!r}", tuple(name for name in row.names if name in text), row.names
 
 
-def _about_leases(row: Row, shop: Shop, page: instruments.Page) -> Iterator[Claim]:
+def _about_leases(row: Row, shop: Shop, page: instruments.Page, last: dict[str, str]) -> Iterator[Claim]:
     listed = {one["name"]: one for one in page.state()["leases"]["rows"]}
     for name in dict.fromkeys((*ALL, *row.why)):
         code, why = instruments.command(shop, "why", f"{NAMESPACE}/{name}")
@@ -352,11 +356,12 @@ def _about_leases(row: Row, shop: Shop, page: instruments.Page) -> Iterator[Clai
         on_page = listed.get(f"{NAMESPACE}/{name}", {})
         if name in LEASES:
             yield f"holder in why {name}", (why["holder"] or {}).get("name", ""), shop.leader(name)
-            yield f"holder on the page for {name}", on_page.get("holder", ""), shop.leader(name)
+            yield f"last known holder in why {name}", (why["last_held"] or {}).get("holder"), last.get(name)
+            yield f"holder on the page for {name}", on_page.get("holder", ""), last.get(name, shop.leader(name))
             yield f"holder in {name}", resource.get("holder", {}).get("identity", ""), shop.leader(name)
         elif name == SHARDS:
             owned = sum(map(shop.shards_of, shop.sidecars()))
-            yield "shards on the page", on_page.get("parts", {}).get("held", 0), owned
+            yield "shards on the page", on_page.get("parts", {}).get("held", 0), SHARD_COUNT if last else owned
             yield f"shards in {name}", resource.get("held"), f"{owned}/{SHARD_COUNT}" if row.tolerates >= 0 else None
 
 
