@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import shlex
+import time
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
@@ -23,8 +24,8 @@ from leaderlease.cli.output import NOTHING, Stream, Table, age, clock_time, outp
 from leaderlease.diagnosis.explanation import JobListing
 from leaderlease.diagnosis.holders import as_of, last_known, with_sessions, without_session
 from leaderlease.diagnosis.jobs import read_jobs
-from leaderlease.diagnosis.sets import NAMED_MAX, kind_of, read_parts
-from leaderlease.diagnosis.stalls import Stall
+from leaderlease.diagnosis.sets import NAMED_MAX, kind_of
+from leaderlease.diagnosis.stalls import find_stall
 from leaderlease.errors import (
     LeaderLeaseError,
     QuorumUnavailable,
@@ -36,7 +37,6 @@ if TYPE_CHECKING:
     from leaderlease.client.sdk import Client
     from leaderlease.wire.session import LeaseInfo, Transition
 
-ACTIVE: Final = "Active"
 HOLDER_COLUMN: Final = 24
 NAME_COLUMN: Final = 32
 TERM_COLUMN: Final = 13
@@ -79,21 +79,19 @@ def get(name: str | None, is_watching: bool, prefix: str, connection: Connection
 
 
 def _show_lease(connection: Connection, name: str, output: str) -> None:
-    async def read(client: Client) -> tuple[list[LeaseInfo], Spec | None, JobListing, Stall | None]:
+    async def read(client: Client) -> tuple[list[LeaseInfo], Spec | None, JobListing, str]:
         found = await _read_current(client, name)
         # A holder from before the name became a set continues (P4).
         spec = None if found and found[0].holder else await sets.read_spec(client, name)
         if spec is None or not spec.is_set:
-            return found, spec, await _read_jobs(client, name, is_shown=output == "table"), None
+            return found, spec, await _read_jobs(client, name, is_shown=output == "table"), ""
         jobs = _read_jobs(client, f"{name}/", is_shown=spec.keys and output != "name")
-        listing, found = await asyncio.gather(jobs, sets.held_parts(client, name, spec))
-        stall = (await read_parts(client, name, spec, finds_stall=True)).stall if spec.shards else None
-        return found, spec, listing, stall
+        listing, parts = await asyncio.gather(jobs, client.list(f"{name}/", recent=True))
+        return sets.held_among(parts, spec), spec, listing, await _trouble_of_owners(client, spec, parts)
 
-    found, spec, listing, stall = connection.run(read)
-    mode = f", and its mode is {spec.mode}" if spec is not None and spec.mode != ACTIVE else ""
+    found, spec, listing, trouble = connection.run(read)
+    mode = f", and its mode is {spec.mode}" if spec is not None and spec.mode != "Active" else ""
     if spec is not None and spec.is_set:
-        trouble = f"; {stall.message}" if stall is not None else ""
         click.echo(plain_line(f"{name} is a set of {kind_of(spec)}{mode}; held: {len(found)}{trouble}"), err=True)
         found = _add_candidates(connection, found, lambda client: _awaited(client, f"{name}/"))
         show_items(output, found, {}, listing, is_summary=False)
@@ -114,6 +112,15 @@ def _show_lease(connection: Connection, name: str, output: str) -> None:
         )
 
 
+async def _trouble_of_owners(client: Client, spec: Spec, parts: list[LeaseInfo]) -> str:
+    """Return a clause about shards that have an owner on which probably nobody works, or an empty string."""
+    try:
+        stall = await find_stall(client, spec.shards, parts, round(time.time() * 1_000)) if spec.shards else None
+    except LeaderLeaseError as error:
+        return f"; could not check whether the owners still work: {error}"
+    return f"; {stall.message}" if stall is not None else ""
+
+
 async def _read_current(client: Client, name: str) -> list[LeaseInfo]:
     """Read a lease from a majority. Without one, the error names the last known holder."""
     from leaderlease.client.queries import read_last_held, read_with_session
@@ -131,14 +138,13 @@ async def _read_current(client: Client, name: str) -> list[LeaseInfo]:
 def _show_list(connection: Connection, prefix: str, output: str) -> None:
     """List leases. Only the table has rows for sets, because programs take each item and name for a lease."""
 
-    async def read(client: Client) -> tuple[list[LeaseInfo], dict[str, Spec], JobListing]:
+    async def read(client: Client) -> tuple[list[LeaseInfo], dict[str, Spec], JobListing, str]:
         jobs = _read_jobs(client, prefix, is_shown=output != "name")
         listing, found = await asyncio.gather(jobs, client.list(prefix))
-        if output != "name":
-            found = await with_sessions(client, found)
-        return found, await sets.read_declared(client, prefix), listing
+        found, note = await with_sessions(client, found) if output != "name" else (found, "")
+        return found, await sets.read_declared(client, prefix), listing, note
 
-    found, specs, listing = connection.run(read)
+    found, specs, listing, note = connection.run(read)
     of_sets = sets.sets_among(specs)
     found = [info for info in found if info.holder is not None or info.name not in of_sets]
     found = _add_candidates(connection, found, lambda client: _awaited(client, prefix))
@@ -147,6 +153,8 @@ def _show_list(connection: Connection, prefix: str, output: str) -> None:
         click.echo(f"no leases{where} have been held yet", err=True)
     show_items(output, found, specs, listing, is_summary=prefix.count("/") <= 1)
     _report_disconnected(connection, found)
+    if note:
+        click.echo(plain_line(note), err=True)
     if of_sets:
         click.echo(connection.advise(f"to list the leases of a set, name it: leaderlease get {min(of_sets)}"), err=True)
 
@@ -266,7 +274,7 @@ def _set_row(name: str, spec: Spec) -> tuple[str, ...]:
 
 
 def _with_mode(state: str, spec: Spec | None) -> str:
-    return state if spec is None or spec.mode == ACTIVE else f"{state},{spec.mode}"
+    return state if spec is None or spec.mode == "Active" else f"{state},{spec.mode}"
 
 
 def _row(info: LeaseInfo, spec: Spec | None) -> tuple[str, ...]:

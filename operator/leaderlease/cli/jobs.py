@@ -26,8 +26,10 @@ def show_jobs(jobs: dict[str, Job], *, is_summary: bool) -> None:
 
 def _row(name: str, job: Job, now_ms: int) -> tuple[str, ...]:
     period = shown_period(job.period_start_ms // 1_000) + (" (in the future)" if job.is_ahead else "")
-    success = "never" if job.succeeded_at_ms is None else f"{age(job.succeeded_at_ms)} ago"
-    if job.succeeded_at_ms is not None and job.succeeded_at_ms > now_ms + AHEAD_MS:
-        success = shown_period(job.succeeded_at_ms // 1_000)
-    result = job.result if job.failed_at_ms is None else f"{job.result} {age(job.failed_at_ms)} ago"
+    success = "never" if job.succeeded_at_ms is None else _when(job.succeeded_at_ms, now_ms)
+    result = job.result if job.failed_at_ms is None else f"{job.result} {_when(job.failed_at_ms, now_ms)}"
     return (name, result, period, success, job.ran_at)
+
+
+def _when(at_ms: int, now_ms: int) -> str:
+    return shown_period(at_ms // 1_000) if at_ms > now_ms + AHEAD_MS else f"{age(at_ms)} ago"

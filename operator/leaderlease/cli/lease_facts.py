@@ -284,20 +284,22 @@ def _notes(confirmed: list[_Answer], unasked: list[str]) -> tuple[str, ...]:
 async def _other_names(connection: Connection, endpoint: str, name: str, *, may_be_automatic: bool) -> frozenset[str]:
     """Return the usable names of the lease's namespace, and if none is similar, those of all namespaces.
 
+    The jobs of the namespace come last, because their list can take longest.
+
     The nodes still list a lease after its declaration was withdrawn. It is usable only with ``--auto-declare``.
     """
     names: set[str] = set()
     with contextlib.suppress(LeaderLeaseError, TimeoutError):
         async with asyncio.timeout(NAMES_TIMEOUT_S), _connected(connection, endpoint) as client:
             namespace = name.partition("/")[0] + "/"
-            listing = await read_jobs(client, namespace, with_added=True)
-            names.update(listing.jobs, listing.added)
             for prefix in (namespace, ""):
                 if may_be_automatic:
                     names.update(info.name for info in await client.list(prefix, recent=True))
                 names.update(await _declared_names(client, prefix, name))
                 if similar_leases(name, names):
                     break
+            listing = await read_jobs(client, namespace, with_added=True)
+            names.update(listing.jobs, listing.added)
     return frozenset(names)
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from leaderlease.base.parsing.times import format_rounded
+from leaderlease.errors import LeaderLeaseError
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo
 from leaderlease.wire.session.queries import LastHeld
@@ -24,23 +25,41 @@ LOCKS_AT_ONCE_MAX: Final = 50
 """Maximum number of permanent locks in a list whose sessions are read: in all, and concurrently."""
 
 
-async def with_sessions(client: Client, listed: list[LeaseInfo]) -> list[LeaseInfo]:
-    """Add to a list whether the holders of its permanent locks have a session. A lock that cannot be read stays."""
-    from leaderlease.client.queries import read_with_session
-
+async def with_sessions(client: Client, listed: list[LeaseInfo]) -> tuple[list[LeaseInfo], str]:
+    """Add to a list whether the holders of its permanent locks have a session. The note says why some are left out."""
     locks = [info for info in listed if info.holder is not None and info.duration_ms is None and not info.last_held]
-    read: dict[tuple[str, int], LeaseInfo] = {}
-    for batch in batched(locks[:LOCKS_MAX], LOCKS_AT_ONCE_MAX, strict=False):
-        answers = await asyncio.gather(*(read_with_session(client, one.name) for one in batch), return_exceptions=True)
-        read |= {(one.name, one.term): one for one in answers if isinstance(one, LeaseInfo)}
-        if any(isinstance(one, BaseException) for one in answers):
-            break  # Each further batch could take a whole timeout.
-    return [
+    read, failure = await _read_sessions(client, locks[:LOCKS_MAX])
+    completed = [
         replace(info, is_connected=found.is_connected, disconnected_ms=found.disconnected_ms)
-        if (found := read.get((info.name, info.term))) is not None
+        if (found := read.get(info.name)) is not None and found.term == info.term
         else info
         for info in listed
     ]
+    if len(read) == len(locks):
+        return completed, ""
+    why = failure or f"a list checks only its first {LOCKS_MAX}"
+    return completed, f"the sessions of {len(locks) - len(read)} of {len(locks)} permanent locks are unknown: {why}"
+
+
+async def _read_sessions(client: Client, locks: list[LeaseInfo]) -> tuple[dict[str, LeaseInfo | None], str]:
+    """Read locks by name until one read fails, and return that failure. Each further batch could take a timeout."""
+    from leaderlease.client.queries import read_with_session
+
+    read: dict[str, LeaseInfo | None] = {}
+    failure = ""
+
+    async def read_one(name: str) -> None:
+        nonlocal failure
+        try:
+            read[name] = await read_with_session(client, name)
+        except LeaderLeaseError as error:
+            failure = str(error)
+
+    for batch in batched(locks, LOCKS_AT_ONCE_MAX, strict=False):
+        await asyncio.gather(*(read_one(info.name) for info in batch))
+        if failure:
+            break
+    return read, failure
 
 
 def without_session(holder: str, disconnected_ms: int | None) -> str:

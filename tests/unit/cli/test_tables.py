@@ -9,7 +9,9 @@ from msgspec.structs import replace
 from rich.cells import cell_len
 
 from leaderlease.cli import get, inspect, quorum, status
+from leaderlease.cli.jobs import show_jobs
 from leaderlease.cli.output import Table, show_table
+from leaderlease.diagnosis.explanation import Job
 from leaderlease.diagnosis.facts import NodeFacts
 from leaderlease.diagnosis.members import MemberRow
 from leaderlease.paxos.lease import Holder
@@ -157,3 +159,12 @@ def test_status_tells_a_lost_member_from_the_learner_that_has_its_name(told: str
 def test_status_keeps_the_endpoints_if_the_names_do_not_tell_the_nodes_apart(other: MemberRow) -> None:
     table = status._table([serving_node("node-0", "node-0.east:7400"), other])
     assert [row[1] for row in table.rows] == ["node-0.east:7400", other.answer.endpoint]
+
+
+def test_failure_in_the_future_has_its_date_like_a_success(capsys: pytest.CaptureFixture[str]) -> None:
+    in_2100_ms = 4_102_444_800_000
+    job = Job(
+        period_start_ms=0, result="Failed", starts=None, succeeded_at_ms=None, ran_at="a", failed_at_ms=in_2100_ms
+    )
+    show_jobs({"shop/jobs/report": job}, is_summary=False)
+    assert "Failed 2100-01-01 00:00:00 UTC" in capsys.readouterr().out

@@ -1,5 +1,6 @@
 """Which lists of a set of shards show a silent owner or a stuck drain, and what ``why`` and the operator make of it."""
 
+import asyncio
 from typing import Any
 
 import pytest
@@ -42,9 +43,7 @@ def stall_in(*parts: LeaseInfo, majority: LeaseInfo | None = None, left_ms: int 
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("leaderlease.client.queries.read_details", details)
-        with pytest.raises(StopIteration) as stop:
-            find_stall(Node(), 4, parts, NOW_MS).send(None)
-    return stop.value.value
+        return asyncio.run(find_stall(Node(), 4, parts, NOW_MS))
 
 
 SEAT = part("seat-0", "alice")

@@ -78,6 +78,7 @@ class TableFeed:
         self._own_prefix = own_prefix
         self._refusal_of_declarations = ""
         self._note_on_jobs = ""
+        self._note_on_sessions = ""
         self._cluster = ""
         self._listed: tuple[Probe, float] | None = None
         self._needs_list = asyncio.Event()
@@ -104,9 +105,9 @@ class TableFeed:
             notes.append(f"Only leases whose names begin with {self.prefix} are listed.")
         if self._refusal_of_declarations:
             notes.append(f"Leases that have never been held are not listed: {self._refusal_of_declarations}.")
-        # A table that is not current shows every row as unknown, so jobs need no note of their own.
-        if self.is_current and (note := self._note_on_jobs):
-            notes.append(f"{note[0].upper()}{note[1:]}.")
+        # A table that is not current shows every row as unknown, so jobs and sessions need no note.
+        if self.is_current:
+            notes += (f"{note[0].upper()}{note[1:]}." for note in (self._note_on_jobs, self._note_on_sessions) if note)
         if self._table.is_full:
             notes.append(f"Only {LEASES_MAX} leases are listed.")
         return notes
@@ -240,7 +241,8 @@ class TableFeed:
         if kept := set(behind[reads_max:]):
             self._needs_list.set()
         if not is_outage:
-            infos |= {info.name: info for info in await with_sessions(client, list(filter(None, infos.values())))}
+            completed, self._note_on_sessions = await with_sessions(client, list(filter(None, infos.values())))
+            infos |= {info.name: info for info in completed}
         elif not self._has_slept:
             # A term that the outage has ended is no news, and a node may no longer name its holder.
             kept |= {name for name, row in table.rows.items() if not rows.is_news(infos.get(name), row)}

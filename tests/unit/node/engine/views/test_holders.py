@@ -2,12 +2,14 @@
 
 import pytest
 
+from leaderlease.node.connections.peers import PING_PERIOD_S, SILENCE_MAX_S
 from leaderlease.node.engine.core.disconnections import LOCKS_MAX, Disconnections
 from leaderlease.node.engine.views.chosen import UNNOTICED_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Accept, Prepare, Promise
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.queries import LastHeld
+from support.eras import recover
 from support.nodes import ALICE, NAME, Cluster, holding, of_kind, renew_for
 
 BOB = Holder("bob", "uid-bob", "b" * 32)
@@ -136,3 +138,44 @@ def test_forgotten_disconnection_never_looks_older_than_it_is() -> None:
         known.note(str(at_ms), at_ms)
     now_ms = 2 * LOCKS_MAX
     assert [now_ms - known.since_ms(key, now_ms) for key in "012"] == [1, 1, 2]
+
+
+def test_node_notices_silent_peers_within_the_time_that_it_allows_for() -> None:
+    assert (SILENCE_MAX_S + PING_PERIOD_S) * 1_000 < UNNOTICED_MS
+
+
+def test_time_without_a_session_counts_from_a_change_of_members() -> None:
+    """The member that has left may have had the session until then."""
+    cluster = Cluster()
+    client = holding(cluster, member=3, duration_ms=None)
+    cluster.run(60_000)
+    cluster.add_learner(4)
+    client.cut()
+    began_ms = cluster.now_ms
+    cluster.change(1, add="4", remove="3")
+    is_connected, disconnected_ms = session(cluster)
+    assert is_connected is False
+    assert 0 < disconnected_ms <= cluster.now_ms - began_ms
+
+
+def test_holder_is_named_in_an_outage_after_a_change_of_members() -> None:
+    cluster = Cluster()
+    holding(cluster)
+    cluster.add_learner(4)
+    cluster.change(1, add="4", remove="3")
+    lose_majority(cluster, 120_000)
+    last = read(cluster, wire.ListRequest(1), 4).last_held
+    assert (last.holder, last.term) == (ALICE.name, 1)
+    assert last.age_ms is None or last.age_ms >= 120_000
+
+
+def test_holder_of_an_earlier_era_is_not_named() -> None:
+    cluster = Cluster()
+    holding(cluster)
+    recover(cluster)
+    lose_majority(cluster)
+    client = cluster[3].client()
+    client.tell(wire.ListRequest(1))
+    cluster.run()
+    (page,) = client.got(wire.Leases)
+    assert [info.last_held for info in page.items if info.last_held] == []
