@@ -5,8 +5,7 @@
 - The words for a state are for people. Programs read those of ``wire/standing.py``, where a healthy node is ``voting``.
 """
 
-from collections.abc import Callable, Mapping, Sequence
-from itertools import product
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -71,22 +70,7 @@ def describe_members(answers: Sequence[NodeFacts], earlier: Mapping[str, NodeSta
     missing = [row for row in _reported_rows(answers) if row.member not in answered]
     hosts = [name_at(answer.endpoint, (one.standing for one in answers)) for answer in answers]
     announced = {one.member: one.address for answer in answers for one in answer.announced if one.address}
-    places = [_place(answer.endpoint) for answer in answers]
-    clues: tuple[Callable[[int, MemberRow], bool], ...] = (
-        lambda index, one: one.member == rows[index].member,
-        lambda index, one: not rows[index].name and places[index] == _place(announced.get(one.member, "")),
-        lambda index, one: not rows[index].name and one.name == hosts[index],
-        lambda index, _: not rows[index].name and sum(not row.name for row in rows) == len(missing) == 1,
-    )
-    for is_same, index in product(clues, range(len(rows))):
-        if same := next((one for one in missing if is_same(index, one)), None):
-            rows[index] = replace(same, answer=answers[index])
-            missing.remove(same)
-    unnamed = sum(not row.name for row in rows)
-    # Unless the endpoints are as many as the members, a silent one says nothing about a member that others reach.
-    among = tuple(one for one in missing if unnamed and (unnamed == len(missing) or not one.seen_by))
-    rows = [row if row.name else replace(row, among=among) for row in rows]
-    missing = [one for one in missing if one not in among] + [MemberRow(UNASKED, among=among)] * (len(among) - unnamed)
+    rows, missing = _share_names(*_pair(rows, missing, hosts, announced))
     has_majority = any(answer.status and answer.status.is_quorum_available for answer in answers)
     names = {row.name or host for row, host in zip(rows, hosts, strict=True)}
     reasons = (
@@ -97,6 +81,45 @@ def describe_members(answers: Sequence[NodeFacts], earlier: Mapping[str, NodeSta
         *(replace(row, reason=reason) for row, reason in zip(rows, reasons, strict=True)),
         *(replace(row, reason=_reason_without_endpoint(row, has_namesake=row.name in names)) for row in missing),
     ]
+
+
+def _pair(
+    rows: list[MemberRow], missing: list[MemberRow], hosts: list[str], announced: Mapping[str, str]
+) -> tuple[list[MemberRow], list[MemberRow]]:
+    """Join each silent endpoint with the missing member that it is. Return the rows, and the members that remain."""
+    rows, missing = list(rows), list(missing)
+
+    def has_answered_there(index: int, member: MemberRow) -> bool:
+        return member.member == rows[index].member
+
+    def announces_it(index: int, member: MemberRow) -> bool:
+        return not rows[index].name and _place(rows[index].answer.endpoint) == _place(announced.get(member.member, ""))
+
+    def is_on_its_host(index: int, member: MemberRow) -> bool:
+        return not rows[index].name and member.name == hosts[index]
+
+    def is_all_that_remains(index: int, member: MemberRow) -> bool:
+        return not rows[index].name and missing == [member] and sum(not row.name for row in rows) == 1
+
+    # Every endpoint gets a stronger clue before any gets a weaker one.
+    for clue in (has_answered_there, announces_it, is_on_its_host, is_all_that_remains):
+        for index in range(len(rows)):
+            if member := next((one for one in missing if clue(index, one)), None):
+                rows[index] = replace(member, answer=rows[index].answer)
+                missing.remove(member)
+    return rows, missing
+
+
+def _share_names(rows: list[MemberRow], missing: list[MemberRow]) -> tuple[list[MemberRow], list[MemberRow]]:
+    """Let the endpoints without a name stand for the missing members, so that no member has two rows."""
+    unnamed = sum(not row.name for row in rows)
+    # Unless the endpoints are as many as the members, a silent one says nothing about a member that others reach.
+    among = tuple(one for one in missing if unnamed and (unnamed == len(missing) or not one.seen_by))
+    surplus = [MemberRow(UNASKED, among=among)] * (len(among) - unnamed)
+    return (
+        [row if row.name else replace(row, among=among) for row in rows],
+        [*(one for one in missing if one not in among), *surplus],
+    )
 
 
 def _place(address: str) -> str:

@@ -9,7 +9,8 @@ import { terms } from "./timeline.js";
 
 const PERIOD_MS = 500;
 const TONES = { Held: "good", Waiting: "quiet" };
-const STALLS = ["OwnerSilent", "DrainStuck", "LockDelay"];
+/** The reasons for which nobody works on shards that have an owner, each with its words in the list. */
+export const STALLS = { OwnerSilent: "Owner silent", DrainStuck: "Drain stuck", LockDelay: "Lock delay" };
 const SOUND = ["Held", "Healthy", "Free", "JobSucceeded", "JobAdded"];
 
 export class LeasePane {
@@ -53,7 +54,7 @@ export class LeasePane {
   agreeing(lease) {
     const { explanation, is_current } = this.#answer ?? {};
     if (lease.name !== this.#name || !explanation || !is_current) return lease;
-    const stall = STALLS.includes(explanation.reason) ? explanation.reason : "";
+    const stall = explanation.reason in STALLS ? explanation.reason : "";
     return { ...lease, is_disconnected: explanation.is_connected === false, parts: lease.parts && { ...lease.parts, stall } };
   }
 

@@ -4,7 +4,7 @@ import { copyable } from "./command.js";
 import { badge, h, patch, shortened } from "./dom.js";
 import { NOTHING, addressOf, asOf, count, plural, since, span } from "./format.js";
 import { describeTroubles } from "./jobs.js";
-import { LeasePane } from "./lease.js";
+import { LeasePane, STALLS } from "./lease.js";
 import { List } from "./list.js";
 
 const FILTERS = [
@@ -21,7 +21,6 @@ const OWNER_FRONT_CHARS = 4;
 const OWNER_TAIL_CHARS = 7;
 const PARTS_MAX = 3;
 const MODES = { Paused: "Paused", ObserveOnly: "Observe only" };
-const STALLS = { OwnerSilent: "Owner silent", DrainStuck: "Drain stuck", LockDelay: "Lock delay" };
 const LEASE_NAME = /^[^/\s]+\/[^/\s]+(\/.+)?$/s;
 
 export class LeasesView {
