@@ -55,6 +55,8 @@ def test_nodes_of_one_user_share_the_record_through_a_first_start_a_loss_and_a_r
             node.lose_disk()
         for node in quorum.nodes:
             quorum.launch(node, "--bootstrap")
+        # A node says that the disks are lost only while it reaches another blank one, so none may be killed before.
+        until("all nodes have decided", lambda: all(node.knows(DISKS_LOST) or node.is_ready() for node in quorum.nodes))
         for node in quorum.nodes:
             until_refused(node)
         for node in quorum.nodes:
